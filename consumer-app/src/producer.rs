@@ -181,13 +181,19 @@ impl Producer {
     /// ```
     ///
     /// # Errors
-    /// As [`flush`](Self::flush).
+    /// As [`flush`](Self::flush), or a [partial commit](FlushError::partial_commit) that neither
+    /// `commit` nor `begin` has returned.
     pub fn close(
         &self,
         timeout: Duration,
     ) -> impl Future<Output = Result<(), FlushError>> + Send + 'static + use<> {
-        let tally = self.sender.close(timeout);
-        async { FlushError::check(tally.await) }
+        let closed = self.sender.close(timeout);
+        async {
+            match closed.await {
+                (tally, Some(partial)) => Err(FlushError::after_partial_commit(&tally, partial)),
+                (tally, None) => FlushError::check(tally),
+            }
+        }
     }
 
     /// Creates a topic. Returns `false` if it exists already, with whatever settings; a retry can

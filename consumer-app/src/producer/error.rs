@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 use producer_actor::intake::Tally;
-use producer_actor::{Cause, FailedRecord, Failure, ProduceError};
+use producer_actor::{Cause, FailedRecord, Failure, ProduceError, TransactionError};
 
 use super::{Outcome, Output};
 use crate::output::InvalidOutput;
@@ -37,6 +37,8 @@ pub(super) enum Reason {
     NeedsTransaction,
     WouldBlock,
     Failed(Cause),
+    /// It concerns a whole transaction, so the error has no topic.
+    PartlyCommitted(Box<TransactionError>),
 }
 
 /// The cause of a [`SendError`].
@@ -70,11 +72,9 @@ pub enum SendErrorKind {
     WouldBlock,
 }
 
-/// Records have failed, and no receipt has returned their errors.
-#[derive(Clone, thiserror::Error)]
-#[error(
-    "records not written: {not_written}; with an unknown outcome: {unknown}; first error: {first}"
-)]
+/// Records have failed, and no receipt has returned their errors. A close can also report a
+/// [partial commit](Self::partial_commit).
+#[derive(Clone)]
 #[non_exhaustive]
 pub struct FlushError {
     /// How many have the outcome [`NotWritten`](Outcome::NotWritten).
@@ -84,6 +84,21 @@ pub struct FlushError {
     /// The first failure since the previous flush.
     pub first: SendError,
 }
+
+impl fmt::Display for FlushError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.partial_commit() {
+            Some(partial) => partial.fmt(f),
+            None => write!(
+                f,
+                "records not written: {}; with an unknown outcome: {}; first error: {}",
+                self.not_written, self.unknown, self.first
+            ),
+        }
+    }
+}
+
+impl std::error::Error for FlushError {}
 
 /// The message, because `main` and `unwrap` print this form.
 impl fmt::Debug for FlushError {
@@ -111,6 +126,7 @@ impl SendError {
             Reason::Failed(Cause::Expired(_)) => SendErrorKind::TimedOut,
             Reason::Failed(Cause::InDoubt(last)) if !last.is_caused_by_record() => kind_of(last),
             Reason::Failed(Cause::Aborted | Cause::InDoubt(_)) => SendErrorKind::Rejected,
+            Reason::PartlyCommitted(_) => SendErrorKind::Rejected,
             Reason::Failed(Cause::Closed) => SendErrorKind::Closed,
             Reason::Failed(Cause::Write(error)) => kind_of(error),
         }
@@ -159,7 +175,10 @@ impl SendError {
     fn write_error(&self) -> Option<&ProduceError> {
         match &self.reason {
             Reason::Failed(cause) => cause.error(),
-            Reason::Invalid(_) | Reason::NeedsTransaction | Reason::WouldBlock => None,
+            Reason::Invalid(_)
+            | Reason::NeedsTransaction
+            | Reason::WouldBlock
+            | Reason::PartlyCommitted(_) => None,
         }
     }
 
@@ -241,7 +260,9 @@ impl fmt::Display for SendError {
             Outcome::NotWritten => "was not written",
             Outcome::Unknown => "may or may not have been written",
         };
-        write!(f, "a record for {} {fate}: ", self.topic)?;
+        if !matches!(self.reason, Reason::PartlyCommitted(_)) {
+            write!(f, "a record for {} {fate}: ", self.topic)?;
+        }
         match &self.reason {
             Reason::Invalid(error) => error.fmt(f),
             Reason::NeedsTransaction => {
@@ -251,6 +272,7 @@ impl fmt::Display for SendError {
                 "a blocking call cannot wait for it on the thread that runs the producer; await the call instead, or start the producer with build",
             ),
             Reason::Failed(cause) => cause.fmt(f),
+            Reason::PartlyCommitted(error) => error.fmt(f),
         }
     }
 }
@@ -278,6 +300,29 @@ impl From<Cause> for Reason {
 }
 
 impl FlushError {
+    /// The [`PartlyCommitted`](super::FatalError::PartlyCommitted) of a transaction whose `commit`
+    /// returned `Unknown` or was dropped. Only a close reports it, as its [`first`](Self::first)
+    /// error.
+    pub fn partial_commit(&self) -> Option<&TransactionError> {
+        match &self.first.reason {
+            Reason::PartlyCommitted(error) => Some(error),
+            _ => None,
+        }
+    }
+
+    pub(super) fn after_partial_commit(tally: &Tally, error: TransactionError) -> Self {
+        Self {
+            not_written: tally.not_written,
+            unknown: tally.unknown,
+            first: SendError {
+                topic: Arc::default(),
+                reason: Reason::PartlyCommitted(Box::new(error)),
+                outcome: Outcome::Unknown,
+                record: None,
+            },
+        }
+    }
+
     pub(super) fn check(
         Tally {
             not_written,

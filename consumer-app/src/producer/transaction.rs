@@ -136,7 +136,7 @@ impl Transaction {
     /// After `max.block.ms` without progress, the result is `Unknown` if the commit may have been
     /// sent, and otherwise `Aborted`. The producer then ends the transaction in the background, and
     /// the next `begin` waits for that and for the consumer's seek. If the commit proves partial,
-    /// that `begin` returns the error.
+    /// that `begin` or a [close](Producer::close) returns the error.
     pub async fn commit(self) -> Result<(), TransactionError> {
         let max_block = self.producer.settings.max_transaction_block;
         let Self { inputs, open, .. } = self;

@@ -123,6 +123,26 @@ fn a_partial_commit_whose_future_was_dropped_is_reported_by_the_next_begin() {
 }
 
 #[test]
+fn a_partial_commit_that_no_begin_follows_is_reported_by_the_close() {
+    run(async {
+        let (broker, producer) = cluster(2, 1);
+        let mut consumer = reader(&broker).await;
+        let transaction = with_inputs(&producer, &mut consumer, 3).await;
+        let torn = tear(&broker, OUTAGE, ResponseError::InvalidTxnState);
+        let close = async {
+            let result = transaction.commit().await;
+            assert!(matches!(result, Err(TransactionError::Unknown)));
+            producer.close(OUTAGE).await
+        };
+        let (closed, ()) = tokio::join!(close, torn);
+        let error = closed.unwrap_err();
+        let partial = error.partial_commit().unwrap();
+        assert_eq!(error.to_string(), partial.to_string());
+        assert_partly_committed::<()>(Err(partial.clone()));
+    });
+}
+
+#[test]
 fn a_successor_after_a_whole_commit_is_not_taken_for_a_partial_commit() {
     run(async {
         let (broker, producer) = cluster(2, 1);

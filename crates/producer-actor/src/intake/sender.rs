@@ -194,10 +194,19 @@ impl Sender {
         self.report_after(None)
     }
 
-    /// Like a flush, but also waits until the actor has stopped.
-    pub fn close(&self, timeout: Duration) -> impl Future<Output = Tally> + Send + use<> {
+    /// Like a flush, but also waits until the actor has stopped. It also returns the failure that
+    /// the next `begin` would have returned.
+    pub fn close(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = (Tally, Option<TransactionError>)> + Send + use<> {
         self.core.close(timeout);
-        self.report_after(Some(Shared::STOPPED))
+        let report = self.report_after(Some(Shared::STOPPED));
+        let late_failure = Arc::clone(&self.core.late_failure);
+        async move {
+            let tally = report.await;
+            (tally, lock(&late_failure).take())
+        }
     }
 
     /// Waits for the results of all sets before `point`, or of all records so far. Returns the
