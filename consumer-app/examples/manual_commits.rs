@@ -83,9 +83,10 @@ async fn main() -> Result<()> {
         Ok(())
     })
     .await;
-    consumer.close(Duration::from_secs(10)).await?;
-
+    let closed = consumer.close(Duration::from_secs(10)).await;
     println!("stopped: {}", result.unwrap_err());
+    closed?;
+
     assert_eq!(amounts.iter().sum::<i64>(), demo::TOTAL);
     assert_eq!(demo::committed(&broker), 99);
     println!("committed 99 payments; the failed one will be redelivered");

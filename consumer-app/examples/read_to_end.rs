@@ -39,9 +39,10 @@ async fn main() -> Result<()> {
         .build()
         .await?;
     let result = sum(&mut consumer).await;
-    consumer.close(Duration::from_secs(10)).await?;
-
+    let closed = consumer.close(Duration::from_secs(10)).await;
     let total = result?;
+    closed?;
+
     assert_eq!(total, demo::TOTAL);
     assert_eq!(demo::committed(&broker), 0);
     println!("the payments add up to {total}");

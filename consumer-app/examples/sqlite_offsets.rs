@@ -28,8 +28,9 @@ async fn run(servers: &str, database: &Path) -> Result<()> {
         .build()
         .await?;
     let result = consume(&mut consumer, &mut db).await;
-    consumer.close(Duration::from_secs(10)).await?;
-    result
+    let closed = consumer.close(Duration::from_secs(10)).await;
+    result?;
+    Ok(closed?)
 }
 
 async fn consume(consumer: &mut Consumer, db: &mut Connection) -> Result<()> {

@@ -328,7 +328,7 @@ impl Consumer {
 
     /// Calls the [`RebalanceListener`](crate::RebalanceListener), leaves the group (unless the
     /// member is static), closes fetch sessions and connections, and stops the actors, within
-    /// `timeout`. A second call does nothing. Delivered records remain valid.
+    /// `timeout`. A second call only returns the same result. Delivered records remain valid.
     ///
     /// `enable.auto.commit` commits **all delivered records, processed or not**, unless
     /// `enable.auto.offset.store=false`.
@@ -336,14 +336,14 @@ impl Consumer {
     /// ```
     /// # use std::time::Duration;
     /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
-    /// consumer.commit().await?;
     /// consumer.close(Duration::from_secs(10)).await?;
     /// # Ok(()) }
     /// ```
     ///
     /// # Errors
-    /// None: failures are logged. To check the final commit, call
-    /// [`commit`](ConsumerHandle::commit) first.
+    /// [`ClosedWithoutCommit`](crate::GroupError::ClosedWithoutCommit) if the automatic commit, or
+    /// one that was still in progress, is missing. With automatic commits, [`Error::Failed`] if the
+    /// actors had stopped. The consumer is closed in any case.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
         self.close_with(timeout, LeaveOption::Default).await
     }
@@ -361,13 +361,12 @@ impl Consumer {
     /// ```
     ///
     /// # Errors
-    /// None.
+    /// As [`close`](Self::close).
     pub async fn close_with(&mut self, timeout: Duration, option: LeaveOption) -> Result<()> {
         self.reader.mark_processed();
         self.handle.begin_close(timeout, option);
         self.reader.finish().await;
-        self.handle.finish_close().await;
-        Ok(())
+        self.handle.finish_close().await
     }
 }
 

@@ -324,7 +324,8 @@ impl Error {
     /// This is the rule that the [processor](crate::processor) applies to a poll. It is stricter
     /// than [`is_retriable`](Self::is_retriable) about credentials and ACLs. It is false for
     /// [`GroupError::CommitFailed`]: that commit cannot be retried, but the consumer rejoins its
-    /// group by itself.
+    /// group by itself. It is also false for [`GroupError::ClosedWithoutCommit`], after which the
+    /// partitions' next owner repeats the records.
     ///
     /// ```
     /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -352,7 +353,10 @@ impl Error {
             Self::Partition(PartitionError::LookupRefused { error_code, .. }) => {
                 !ErrorCode(*error_code).is_retriable()
             }
-            Self::Group(error) if matches!(**error, GroupError::CommitFailed { .. }) => false,
+            Self::Group(error) => match **error {
+                GroupError::CommitFailed { .. } | GroupError::ClosedWithoutCommit { .. } => false,
+                _ => !error.is_retriable(),
+            },
             _ => !self.is_retriable(),
         }
     }

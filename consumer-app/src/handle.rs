@@ -22,7 +22,6 @@ use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message};
 use actor_kit::Command;
 use coordinator_actor::LeaveOption;
-use futures_util::FutureExt;
 use share_actor::messages::ShareCommand;
 use tokio::sync::watch;
 use tokio::task::coop::unconstrained;
@@ -95,26 +94,32 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// None.
+    /// As `Consumer::close`.
     pub fn close(
         &self,
         timeout: Duration,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         self.begin_close(timeout, LeaveOption::Default);
-        self.finish_close().map(Ok)
+        self.finish_close()
     }
 
-    /// Waits for a close that has begun, and warns if the actors did not live to complete it.
-    pub(crate) fn finish_close(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+    /// Waits for the result of a close that has begun.
+    pub(crate) fn finish_close(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         let ended = self.ended();
         let status = self.ports.status.clone();
+        let needs_commit = self.ports.coordinator.is_some() && self.config.enable_auto_commit();
         async move {
             ended.await;
-            if !status.is_close_completed() {
-                warn!(
-                    "the consumer's arbiter stopped before close completed, so the last commit may be lost and the member may stay in its group; await close before stopping the arbiter, the system or the LocalSet"
-                );
+            if let Some(result) = status.close_result() {
+                return result;
             }
+            warn!(
+                "the consumer's arbiter stopped before close completed, so the last commit may be lost and the member may stay in its group; await close before stopping the arbiter, the system or the LocalSet"
+            );
+            if needs_commit {
+                return Err(crate::Error::Failed);
+            }
+            Ok(())
         }
     }
 

@@ -47,8 +47,8 @@
 //!         .build()
 //!         .await?;
 //!     let result = consume(&mut consumer).await;
-//!     consumer.close(Duration::from_secs(10)).await?; // Commits and leaves the group, also after an error.
-//!     result
+//!     let closed = consumer.close(Duration::from_secs(10)).await; // Commits and leaves the group, also after an error.
+//!     result.and(closed)
 //! }
 //!
 //! async fn consume(consumer: &mut Consumer) -> consumer_app::Result<()> {

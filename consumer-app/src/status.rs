@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
 use coordinator_actor::Subscription;
@@ -22,8 +22,8 @@ struct Inner {
     /// The error that the next poll returns.
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
-    /// Whether the actors have taken a close to its end.
-    close_completed: AtomicBool,
+    /// Set when the actors have taken a close to its end.
+    close_result: OnceLock<Result<(), Error>>,
     /// Whether an actor has panicked, or was dropped with its arbiter.
     failed: AtomicBool,
     usage: Mutex<Usage>,
@@ -88,12 +88,13 @@ impl Status {
         self.0.closed.load(Ordering::Acquire)
     }
 
-    pub(crate) fn complete_close(&self) {
-        self.0.close_completed.store(true, Ordering::Release);
+    pub(crate) fn complete_close(&self, result: Result<(), Error>) {
+        self.0.close_result.get_or_init(|| result);
     }
 
-    pub(crate) fn is_close_completed(&self) -> bool {
-        self.0.close_completed.load(Ordering::Acquire)
+    /// `None` unless the actors have completed a close.
+    pub(crate) fn close_result(&self) -> Option<Result<(), Error>> {
+        self.0.close_result.get().cloned()
     }
 
     /// Marks the consumer as failed, because an actor has panicked or was dropped with its arbiter.

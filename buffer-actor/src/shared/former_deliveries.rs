@@ -39,6 +39,13 @@ impl SharedState {
         self.0.former_deliveries.clear();
     }
 
+    /// Whether the group has revoked the partition since the last poll, after it had delivered
+    /// records.
+    #[doc(hidden)]
+    pub fn has_former_delivery(&self, state: &PartitionState) -> bool {
+        self.0.former_deliveries.get(&state.name).is_some()
+    }
+
     /// Pairs the target of a seek with the leader epoch of the records that the partition has
     /// delivered up to there, under this assignment or the former one.
     pub(crate) fn seek_back_target(

@@ -10,16 +10,17 @@ use actix::prelude::*;
 use actor_kit::{ActorFailed, Command, Stop};
 use buffer_actor::messages::WakeReader;
 use coordinator_actor::LeaveOption;
-use coordinator_actor::messages::{self, GroupFailed};
+use coordinator_actor::messages::{self, GetCloseResult, GroupFailed};
 use fetch_actor::messages::CloseAll;
 use kafka_types::{ClusterSnapshot, NodeId};
 use producer_actor::Producer;
 use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
-use tracing::{debug, error};
+use tracing::{debug, error, warn};
 
 use super::wiring::{Direct, Wiring};
 use super::{Ports, TelemetryTask};
+use crate::Error;
 
 /// Upper limit on the time to close the fetch sessions.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
@@ -137,6 +138,7 @@ impl Handler<Close> for FacadeActor {
         let fetch = self.ports.fetch.clone();
         let share = self.ports.share.clone();
         let last_push = self.telemetry.as_mut().map(TelemetryTask::close);
+        let commits_automatically = self.wiring.plan.config.enable_auto_commit();
         let closing = async move {
             // The metrics must be collected before an actor stops.
             if let Some(queued) = last_push {
@@ -147,11 +149,22 @@ impl Handler<Close> for FacadeActor {
                 share.do_send(ShareCommand::Close(message.timeout, done));
                 let _ = closed.await;
             }
+            let mut committed = Ok(());
             if let Some((coordinator, left)) = left {
                 // The coordinator must outlive its timeout to report lost partitions to the
                 // listener.
                 let _ = left.await;
+                committed = match coordinator.send(GetCloseResult).await {
+                    Ok(result) => result.map_err(Error::from),
+                    // The coordinator has panicked.
+                    Err(_) if commits_automatically => Err(Error::Failed),
+                    Err(_) => Ok(()),
+                };
                 coordinator.do_send(Stop);
+            }
+            // A consumer that was dropped has no caller to receive the error.
+            if let Err(error) = &committed {
+                warn!(target: "consumer_app::facade", "{error}");
             }
             let (done, closed) = oneshot::channel();
             fetch.do_send(CloseAll { done });
@@ -159,8 +172,9 @@ impl Handler<Close> for FacadeActor {
             let until = until.map_or(longest, |until| until.min(longest));
             // The planner drops `done` when its last fetch connection has closed.
             let _ = tokio::time::timeout_at(until, closed).await;
+            committed
         };
-        ctx.spawn(closing.into_actor(self).map(|(), actor, ctx| {
+        ctx.spawn(closing.into_actor(self).map(|committed, actor, ctx| {
             if let Some(producer) = &actor.producer {
                 producer.address().do_send(Stop);
             }
@@ -168,7 +182,7 @@ impl Handler<Close> for FacadeActor {
             actor.ports.metadata.do_send(Stop);
             actor.ports.buffer.do_send(Stop);
             actor.telemetry = None;
-            actor.ports.status.complete_close();
+            actor.ports.status.complete_close(committed);
             actor.ended = None;
             ctx.stop();
         }));

@@ -182,9 +182,11 @@ fn a_close_that_races_a_failure_to_decode_does_not_commit_past_it() {
                 tokio::task::yield_now().await;
             }
             batches.unwrap().decode().unwrap_err();
-            closed.await.unwrap();
+            let closed = closed.await;
             let committed = committed(&broker, 0);
             assert!(matches!(committed, Some(0 | 5)), "{committed:?}");
+            // The close fails if the records before the corrupt batch come too late for its commit.
+            assert!(closed.is_ok() || committed == Some(0), "{closed:?}");
         });
     }
 }

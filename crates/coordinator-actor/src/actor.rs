@@ -91,6 +91,8 @@ pub struct CoordinatorActor {
     automatic: Settlement,
     fetches: HashMap<CallId, oneshot::Sender<Result<Committed, GroupError>>>,
     closing: Option<oneshot::Sender<()>>,
+    /// Unlike `closing`, it stays set after the close has finished.
+    has_begun_close: bool,
     /// The work that precedes a subscription.
     preparation: Option<SpawnHandle>,
     alarm: Alarm,
@@ -134,6 +136,7 @@ impl CoordinatorActor {
             automatic: Settlement::default(),
             fetches: HashMap::new(),
             closing: None,
+            has_begun_close: false,
             preparation: None,
             alarm: Alarm::default(),
             vital: Vital::default(),

@@ -226,6 +226,18 @@ pub enum GroupError {
         /// the pattern without an error message.
         reason: String,
     },
+    /// A consumer has closed, and no commit covers some of the records that it has processed.
+    #[error(
+        "group {group}: the consumer has closed without its last commit of {}, so records will be redelivered; give close a longer timeout, or call commit first to learn the cause",
+        list(partitions)
+    )]
+    #[non_exhaustive]
+    ClosedWithoutCommit {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The partitions with such records, sorted.
+        partitions: Vec<TopicPartition>,
+    },
 }
 
 impl GroupError {

@@ -133,14 +133,28 @@ impl Holdings {
         states.any(|state| state.has_uncommitted())
     }
 
+    /// Forgets the partitions that were released before the application's last poll. Their missing
+    /// commit belongs to that rebalance, and not to the close that begins now.
+    pub(crate) fn forget_earlier_releases(&mut self) {
+        self.released
+            .retain(|_, state| self.shared.has_former_delivery(state));
+    }
+
+    /// Forgets the uncommitted records of the current and former partitions that `is_gone` selects.
+    pub(crate) fn abandon_where(&self, is_gone: impl Fn(&PartitionState) -> bool) {
+        for state in self.current_and_former().filter(|state| is_gone(state)) {
+            state.abandon_uncommitted();
+        }
+    }
+
+    fn current_and_former(&self) -> impl Iterator<Item = Arc<PartitionState>> {
+        let former = self.leaving.values().chain(self.released.values());
+        self.shared.all().into_iter().chain(former.cloned())
+    }
+
     /// The current and former partitions with processed records that no acknowledged commit covers.
     pub(crate) fn processed_but_uncommitted(&self) -> Vec<TopicPartition> {
-        let assigned = self.shared.all();
-        let states = assigned
-            .iter()
-            .chain(self.leaving.values())
-            .chain(self.released.values());
-        let behind = states.filter(|state| {
+        let behind = self.current_and_former().filter(|state| {
             state.has_uncommitted()
                 && state.auto_commit_offset().map(|next| next.offset) > state.backlog_start()
         });

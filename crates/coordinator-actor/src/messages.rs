@@ -186,6 +186,11 @@ pub struct Close {
     pub done: oneshot::Sender<()>,
 }
 
+/// Facade -> Coordinator: returns whether a [`Close`] that has finished has made its commit.
+#[derive(Debug, Message)]
+#[rtype(result = "Result<(), GroupError>")]
+pub struct GetCloseResult;
+
 /// Handle -> Coordinator: returns the member id and generation as of the last poll, for a
 /// transactional producer.
 #[derive(Debug, Message)]

@@ -85,14 +85,16 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         error = unreachable::after(arguments.max_idle(), &handle) => Err(error),
     };
     let end = finish(&consumer, &arguments, &mut printer, end).await;
-    match end {
-        Ok(End::Done | End::Interrupted) if !printer.is_incomplete => consumer.close(CLOSE).await?,
+    let closed = match end {
+        Ok(End::Done | End::Interrupted) if !printer.is_incomplete => consumer.close(CLOSE).await,
         // The last poll may not have been printed, so it must not be committed.
-        _ => ConsumerHandle::close(&consumer, CLOSE).await?,
-    }
+        _ => ConsumerHandle::close(&consumer, CLOSE).await,
+    };
+    let end = end?;
+    closed?;
     let config = handle.config();
     let commits = config.enable_auto_commit() || arguments.commits_printed(config);
-    match end? {
+    match end {
         End::Interrupted if arguments.is_bounded() => bail!("interrupted before the end"),
         End::ReaderGone if commits => log::note(
             "stdout was closed, so unread records may have been committed; \

@@ -127,8 +127,10 @@ async fn run_pass(arguments: &Arguments, interrupt: &mut Interrupt) -> anyhow::R
         () = interrupt.wait() => Err(anyhow!("interrupted")),
         pass = pass(&mut consumer, arguments) => pass,
     };
-    consumer.close(CLOSE).await?;
-    pass
+    let closed = consumer.close(CLOSE).await;
+    let pass = pass?;
+    closed?;
+    Ok(pass)
 }
 
 async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<Pass> {

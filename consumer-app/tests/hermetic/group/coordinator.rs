@@ -347,10 +347,12 @@ fn close_ends_in_time_whatever_the_coordinator_does() {
                 broker.inject(Fault::silence().on(api));
                 let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
                 consumer.subscribe(["t"]).await.unwrap();
-                consumer.poll(Duration::from_millis(sleep)).await.unwrap();
+                let records = consumer.poll(Duration::from_millis(sleep)).await.unwrap();
                 let begun = tokio::time::Instant::now();
-                consumer.close(Duration::from_secs(5)).await.unwrap();
+                let closed = consumer.close(Duration::from_secs(5)).await;
                 let took = begun.elapsed();
+                let lacks_commit = api == ApiKey::OffsetCommit && !records.is_empty();
+                assert_eq!(closed.is_err(), lacks_commit, "{api:?} {closed:?}");
                 assert!(took <= Duration::from_millis(5_600), "{api:?} {took:?}");
             });
         }

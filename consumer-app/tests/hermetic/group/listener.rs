@@ -248,7 +248,7 @@ fn close_calls_lost_when_it_times_out() {
         read(&mut consumer, 3).await;
         listener.calls();
         broker.inject(Fault::silence().on(ApiKey::OffsetCommit));
-        consumer.close(Duration::from_secs(5)).await.unwrap();
+        consumer.close(Duration::from_secs(5)).await.unwrap_err();
         assert_eq!(listener.calls(), [("lost", vec![0])]);
     });
 }

@@ -81,7 +81,7 @@ fn a_close_leaves_the_group_within_its_timeout_if_the_rebalance_does_not_end() {
         let fault = Fault::silence().on(ApiKey::SyncGroup);
         let mut consumer = rebalancing(&broker, member(&broker), fault).await;
         let began = Instant::now();
-        consumer.close(SECOND * 40).await.unwrap();
+        consumer.close(SECOND * 40).await.unwrap_err();
         assert!(began.elapsed() <= SECOND * 40);
         assert_eq!(members(&broker), 0);
     });

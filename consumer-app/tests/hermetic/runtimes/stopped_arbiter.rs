@@ -36,13 +36,14 @@ fn the_poll_the_health_and_the_close_name_a_stopped_arbiter() {
         for text in [error.to_string(), consumer.health().await.to_string()] {
             assert!(text.contains("arbiter stopped before close"), "{text}");
         }
-        consumer.close(TIMEOUT).await.unwrap();
+        let error = consumer.close(TIMEOUT).await.unwrap_err();
+        assert!(matches!(error, Error::Failed), "{error}");
     });
     assert!(log.contains(WARNING), "{log}");
 }
 
 #[test]
-fn a_close_warns_if_the_arbiter_stops_during_it() {
+fn a_close_fails_if_the_arbiter_stops_during_it() {
     let log = warnings(async |consumer, arbiter| {
         let (handle, (begun, closing)) = (consumer.handle(), oneshot::channel());
         // In one turn of the arbiter, so that no response can arrive in between.
@@ -50,7 +51,8 @@ fn a_close_warns_if_the_arbiter_stops_during_it() {
             Arbiter::current().stop();
             drop(begun.send(handle.close(TIMEOUT)));
         });
-        closing.await.unwrap().await.unwrap();
+        let error = closing.await.unwrap().await.unwrap_err();
+        assert!(matches!(error, Error::Failed), "{error}");
     });
     assert!(log.contains(WARNING), "{log}");
 }

@@ -1,6 +1,7 @@
 //! Passes the application's commits to the state machine, and returns their outcomes to the
 //! callers.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Context, Handler};
@@ -141,18 +142,26 @@ impl CoordinatorActor {
         }
     }
 
-    /// `close` returns `Ok` at its timeout, as in Java, so only the log shows that its commit was
-    /// not made.
-    pub(super) fn warn_of_lost_commit(&self) {
-        let partitions = self.holdings.processed_but_uncommitted();
-        if (self.config.auto_commit.is_some() || !self.commits.is_empty()) && !partitions.is_empty()
-        {
-            warn!(
-                group = &*self.config.group_id,
-                partitions = list(&partitions),
-                "the consumer has closed without its last commit, so records will be redelivered; give close a longer timeout"
-            );
+    /// The records of a deleted topic cannot be redelivered, so a close needs no commit of them.
+    pub(super) fn abandon_deleted_topics(&self) {
+        self.holdings.abandon_where(|state| {
+            let name = state.name();
+            let is_replaced = |id| self.machine.is_replaced(name.topic(), id);
+            self.machine.is_deleted(name) || state.topic_id().is_some_and(is_replaced)
+        });
+    }
+
+    /// The error of a close that has ended without its automatic commit, or before one of the
+    /// application's.
+    pub(super) fn missing_commit(&self) -> Option<GroupError> {
+        if self.config.auto_commit.is_none() && self.commits.is_empty() {
+            return None;
         }
+        let partitions = self.holdings.processed_but_uncommitted();
+        (!partitions.is_empty()).then(|| GroupError::ClosedWithoutCommit {
+            group: Arc::clone(&self.config.group_id),
+            partitions,
+        })
     }
 
     pub(super) fn end_commit(&mut self, call: CallId, mut outcome: CommitOutcome) {

@@ -8,9 +8,10 @@ use buffer_actor::messages::LookUpCommitted;
 use metadata_actor::messages::SnapshotChanged;
 
 use super::CoordinatorActor;
+use crate::error::GroupError;
 use crate::messages::{
-    Close, Confirm, FetchCommitted, GetGroupCounts, GetGroupMetadata, GetMemberId, ListCommitted,
-    UsePartitionStreams,
+    Close, Confirm, FetchCommitted, GetCloseResult, GetGroupCounts, GetGroupMetadata, GetMemberId,
+    ListCommitted, UsePartitionStreams,
 };
 
 /// The upper limit for the timeout that the application passes when it closes the consumer.
@@ -134,6 +135,13 @@ impl Handler<Close> for CoordinatorActor {
 
     fn handle(&mut self, message: Close, ctx: &mut Context<Self>) {
         self.cancel_preparation(ctx);
+        // A consumer that has failed is closed twice, and the first close releases its partitions.
+        if !self.has_begun_close {
+            self.has_begun_close = true;
+            self.holdings.forget_earlier_releases();
+        }
+        // The metadata lists a deleted topic only while the consumer wants to read it.
+        self.abandon_deleted_topics();
         self.renew_before_leaving(message.timeout, ctx);
         self.closing = Some(message.done);
         self.run(ctx, |machine, now, effects| {
@@ -143,11 +151,20 @@ impl Handler<Close> for CoordinatorActor {
     }
 }
 
+impl Handler<GetCloseResult> for CoordinatorActor {
+    type Result = Result<(), GroupError>;
+
+    fn handle(&mut self, _: GetCloseResult, _: &mut Context<Self>) -> Self::Result {
+        // The last commit may have revealed a recreation.
+        self.abandon_deleted_topics();
+        self.missing_commit().map_or(Ok(()), Err)
+    }
+}
+
 impl Handler<Stop> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
-        self.warn_of_lost_commit();
         self.vital.stopped();
         self.last_request = None;
         ctx.stop();

@@ -28,7 +28,7 @@ pub(super) use self::earlier::EarlierCommits;
 pub(super) use self::response::is_between_generations;
 use self::size::{SizeLimit, Split};
 use self::topics::MissingPartitions;
-pub(super) use self::topics::is_replaced;
+pub(super) use self::topics::{is_deleted, is_replaced};
 use self::waiters::{CommitKey, Waiters};
 use super::context::{Context, Retry};
 #[cfg(test)]

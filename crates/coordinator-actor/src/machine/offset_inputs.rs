@@ -17,6 +17,11 @@ impl CoordinatorMachine {
         super::commits::is_replaced(topic, id, &self.cluster)
     }
 
+    /// Whether the cluster has reported the partition's topic as deleted.
+    pub(crate) fn is_deleted(&self, name: &TopicPartition) -> bool {
+        super::commits::is_deleted(name, &self.cluster)
+    }
+
     /// Starts a commit for the application. It ends with an [`Effect::Committed`].
     pub(crate) fn commit(
         &mut self,

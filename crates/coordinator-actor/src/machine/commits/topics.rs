@@ -89,6 +89,6 @@ pub(in crate::machine) fn is_replaced(topic: &str, id: Uuid, cluster: &ClusterSn
     !id.is_nil() && current.is_some_and(|current| !current.is_nil() && current != id)
 }
 
-fn is_deleted(name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
+pub(in crate::machine) fn is_deleted(name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
     cluster.missing.get(name.topic()) == Some(&DELETED)
 }

@@ -144,12 +144,20 @@ pub(super) async fn poll(process: &Arc<Process>, builder: ConsumerBuilder) -> Re
 async fn close(process: &Process, mut consumer: Consumer) -> Result<()> {
     if process.world.scenario.assignment == Assignment::Manual {
         drop(timeout(4 * SECOND, consumer.commit()).await);
-        return consumer.close(4 * SECOND).await;
+        return despite_missing_commit(consumer.close(4 * SECOND).await);
     }
-    consumer
-        .close(8 * SECOND)
-        .await
-        .inspect(|()| process.closed())
+    despite_missing_commit(consumer.close(8 * SECOND).await).inspect(|()| process.closed())
+}
+
+/// A fault can prevent the commit of a close. The promises judge the repeats that follow.
+fn despite_missing_commit(closed: Result<()>) -> Result<()> {
+    use consumer_app::{Error, GroupError};
+    match closed {
+        Err(Error::Group(error)) if matches!(*error, GroupError::ClosedWithoutCommit { .. }) => {
+            Ok(())
+        }
+        closed => closed,
+    }
 }
 
 /// Waits for one message, and adds those that are ready. The actors share this thread, so no
@@ -258,7 +266,7 @@ pub(super) async fn streams(process: &Arc<Process>, builder: ConsumerBuilder) ->
     }
     match failure {
         Some(error) => Err(error),
-        None => closing.await.unwrap(),
+        None => despite_missing_commit(closing.await.unwrap()),
     }
 }
 
