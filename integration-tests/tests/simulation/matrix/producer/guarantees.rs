@@ -214,7 +214,11 @@ fn isolates(history: &History) -> Option<String> {
             .iter()
             .all(|fault| matches!(fault, Fault::None | Fault::MorePartitions));
     let fits = |send: &Send| send.size <= Some(scenario.topic_limit());
+    // The records of every topic need a producer id.
+    let is_id_denied =
+        |send: &Send| scenario.refusal == Refusal::LateAcl && send.called <= scenario.fault_time();
     history.first(|_, send| match send.failure() {
+        Some((SendErrorKind::Unauthorized, Outcome::NotWritten)) if is_id_denied(send) => false,
         Some((SendErrorKind::Closed, _)) if history.closed.is_some() => false,
         Some((SendErrorKind::Full, _)) => scenario.memory == Memory::Ample || send.topic == CALM,
         // No fault makes a record too large, and neither does another record.
