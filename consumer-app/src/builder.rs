@@ -245,6 +245,11 @@ impl ConsumerBuilder {
         self
     }
 
+    pub(crate) fn for_writes_without_transactions(mut self) -> Self {
+        consumer_config::internal::use_idempotence(&mut self.config);
+        self
+    }
+
     /// The keys that are set so far.
     #[doc(hidden)]
     pub const fn settings(&self) -> &ConsumerConfig {

@@ -22,8 +22,8 @@ pub(crate) enum Writes {
 }
 
 /// Applies the producer's keys to `producer`. A processor that writes only dead letters takes just
-/// the request size, and only if it is valid, so that a value meant for another producer cannot
-/// stop it.
+/// `enable.idempotence` and the request size, and only if they are valid, so that a value meant for
+/// another producer cannot stop it.
 ///
 /// # Errors
 /// The rule that a value breaks.
@@ -32,7 +32,8 @@ pub(crate) fn apply(
     writes: Writes,
     producer: &mut ProducerConfig,
 ) -> Result<(), &'static str> {
-    producer.idempotence = true;
+    producer.idempotence =
+        writes == Writes::Transactions || keys::idempotence(config) != Some(false);
     let request_size = keys::request_size(config);
     if let Ok(Some(size)) = request_size {
         producer.max_request_size = size;

@@ -79,12 +79,6 @@ impl Health {
                 ),
             );
         }
-        if let Some(refusal) = status.refusal {
-            add(
-                ProblemKind::WritesFailing,
-                format!("{refusal}, or set enable.idempotence=false"),
-            );
-        }
         problems.extend(
             lasting(status.transaction_error)
                 .map(|(_, error)| Problem::new(ProblemKind::TransactionsStalled, NotReady, error)),

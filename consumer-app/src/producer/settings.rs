@@ -35,7 +35,6 @@ pub(super) struct Settings {
 pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig), ConfigErrors> {
     let keys = ProducerSettings::read(config).map_err(as_released)?;
     let mut producer = facade::producer_config(config, Writes::Outputs);
-    producer.idempotence = keys.idempotence != Some(false);
     if keys.has_leader_acks() {
         producer.acks = Acks::Leader;
         // As in Java: a new leader may lack acknowledged batches, and would reject the sequence
@@ -67,7 +66,6 @@ pub(super) fn read(config: &ConsumerConfig) -> Result<(Settings, ProducerConfig)
     };
     let max_records = keys.queue_records.filter(|count| *count > 0);
     intake.max_records = max_records.unwrap_or(usize::MAX);
-    intake.needs_idempotence = keys.idempotence == Some(true);
     intake.linger = Duration::from_secs_f64(keys.linger_ms.unwrap_or(0.0) / 1e3);
     intake.max_block = keys
         .max_block

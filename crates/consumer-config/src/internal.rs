@@ -15,7 +15,8 @@ use crate::{ConfigError, ConfigErrors, ConfigKey, ConfigWarning, ConsumerConfig,
 
 pub use crate::choice::{Codec, Partitioner};
 pub use crate::producer::{
-    AcksRequest, ProducerSettings, codec, partitioner, request_size, transaction_timeout,
+    AcksRequest, ProducerSettings, codec, idempotence, partitioner, request_size,
+    transaction_timeout,
 };
 
 /// Whether the configuration was written for librdkafka, by choice or by the look of its keys.
@@ -53,6 +54,13 @@ pub fn use_for_producer(config: &mut ConsumerConfig) {
     let mut skipped = config.skipped.clone();
     skipped.retain(|name| !key::lookup(name).is_some_and(is_applied));
     config.skipped = skipped;
+}
+
+/// Stops reporting a valid `enable.idempotence` as skipped, for a processor that applies it.
+pub fn use_idempotence(config: &mut ConsumerConfig) {
+    if idempotence(config).is_some() {
+        config.skipped.remove("enable.idempotence");
+    }
 }
 
 /// The changes that the builder makes to a configuration, and its checks.

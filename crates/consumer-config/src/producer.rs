@@ -128,8 +128,8 @@ deferred! {
     /// Default: `false`.
     "enable.gapless.guarantee" => gapless: bool = LibrdkafkaFlag;
 
-    /// Whether a producer is idempotent. If you set `true`, sends fail when the cluster does not
-    /// permit that. Default: on if the cluster permits it.
+    /// With `false`, a retry can write a record twice. Set it only if the cluster does not permit
+    /// idempotence. It also applies to a processor, unless that is exactly-once. Default: `true`.
     "enable.idempotence" => idempotence: bool = LibrdkafkaFlag;
 
     /// How long a batch waits for more records. The value may have a fraction. Default: `0`.
@@ -264,6 +264,11 @@ pub(super) fn applies(config: &ConsumerConfig, name: &str) -> bool {
 /// `compression.type`.
 pub fn codec(config: &ConsumerConfig) -> Result<Option<Codec>, ConfigError> {
     typed("compression.type", config.compression_type(), &CODEC)
+}
+
+/// `enable.idempotence`, for a processor. It skips an invalid value, and so stays idempotent.
+pub fn idempotence(config: &ConsumerConfig) -> Option<bool> {
+    deferred(config, "enable.idempotence", &LibrdkafkaFlag).ok()?
 }
 
 /// `partitioner`.

@@ -246,7 +246,6 @@ impl ProducerActor {
             Effect::Aborting(error) => {
                 warn!(%error, "transaction request failed permanently; aborting the transaction");
             }
-            Effect::IdempotenceUnavailable(refusal) => warn!("{refusal}"),
         }
     }
 

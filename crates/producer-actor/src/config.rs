@@ -19,8 +19,8 @@ pub struct ProducerConfig {
     pub retry: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
-    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still
-    /// awaited. With idempotence or transactions, it limits only the wait for a missing topic.
+    /// `default.api.timeout.ms`: how long an ambiguous error, such as a missing topic, is retried.
+    /// A Produce request in flight is still awaited.
     pub delivery_timeout: Duration,
     /// `default.api.timeout.ms`, for the calls that write no records.
     #[doc(hidden)]
@@ -31,8 +31,7 @@ pub struct ProducerConfig {
     pub max_idle: Option<Duration>,
     /// `allow.auto.create.topics`.
     pub auto_create_topics: bool,
-    /// `enable.idempotence`. While the cluster does not support or permit it, the producer logs one
-    /// warning and writes without.
+    /// `enable.idempotence`. Records fail if the cluster does not support or permit it.
     pub idempotence: bool,
     /// `acks`. It must be `All` with idempotence or transactions.
     #[doc(hidden)]
@@ -112,7 +111,6 @@ impl ProducerConfig {
                 max_block: Duration::from_secs(60),
                 deadline: Some(Duration::from_secs(120)),
                 linger: Duration::ZERO,
-                needs_idempotence: false,
             },
             transactions: None,
             unwritable_topic: UnwritableTopic::Fail,
@@ -135,8 +133,6 @@ pub struct IntakeConfig {
     pub deadline: Option<Duration>,
     /// `linger.ms`.
     pub linger: Duration,
-    /// Records fail if the cluster does not permit idempotence.
-    pub needs_idempotence: bool,
 }
 
 impl ProducerConfig {

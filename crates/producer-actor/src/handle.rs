@@ -57,8 +57,7 @@ impl Producer {
     /// # Errors
     /// Permanent errors immediately; a missing topic after
     /// [`delivery_timeout`](crate::ProducerConfig::delivery_timeout). Other transient errors are
-    /// also returned after that time, except with idempotence: then they are retried until the
-    /// future is dropped, because sending the record again could write it twice.
+    /// retried until the future is dropped, because sending the record again could write it twice.
     /// [`UnwritableTopic`](crate::UnwritableTopic) can make a missing or denied topic wait instead.
     pub async fn send(&self, message: Message) -> Result<(), ProduceError> {
         self.send_all(vec![message])

@@ -26,7 +26,6 @@ pub use self::results::{Receipt, Tally};
 pub use self::sender::Sender;
 pub use self::transaction::OpenTransaction;
 use crate::actor::commands::Command;
-pub use crate::machine::Refusal;
 use crate::machine::{CallId, ProducerMachine};
 use crate::{Failure, ProduceError, ProducerActor, ProducerConfig};
 
@@ -186,7 +185,5 @@ pub struct Status {
     pub transaction_error: Option<(Duration, String)>,
     /// No further transaction can begin.
     pub fatal_error: Option<String>,
-    /// Why records are written without idempotence.
-    pub refusal: Option<Refusal>,
     pub is_closing: bool,
 }

@@ -42,7 +42,6 @@ mod identity;
 mod lists;
 mod pipeline;
 mod queue;
-mod refusals;
 mod spread;
 mod topic_counters;
 mod transactions;
@@ -67,7 +66,6 @@ pub(crate) use self::cluster::{Cluster, Leaders};
 pub(crate) use self::identity::{ProducerId, Protocol, Session};
 use self::lists::Lists;
 pub(crate) use self::queue::{Destination, QueueId};
-pub use self::refusals::Refusal;
 use self::transactions::Transactions;
 pub(crate) use self::transactions::{Call, Ending, Request, Response, TransactionCall};
 use self::writer::Event;
@@ -149,8 +147,6 @@ pub(crate) enum Effect {
     RetryingCoordinator(WireError),
     /// A transaction's first fatal error, for the log. The call's result follows the abort.
     Aborting(FatalError),
-    /// The producer continues without idempotence, for the log.
-    IdempotenceUnavailable(Refusal),
 }
 
 impl Effect {
@@ -278,7 +274,6 @@ impl ProducerMachine {
 
     /// Returns what the shell must do. `is_open` says whether a broker has a connection.
     pub(crate) fn advance(&mut self, is_open: &dyn Fn(&Address) -> bool) -> Vec<Effect> {
-        self.writer.withdraw_plain_retries();
         self.writer.expire();
         // A result can withdraw other records or let a transaction take a step, which causes
         // further results. Requests are sent only when nothing changes.

@@ -121,6 +121,8 @@ impl<S> Processor<S> {
         if self.settings.is_transactional() {
             // Outputs of an aborted input could not be taken back.
             self.builder = self.builder.set("isolation.level", "read_committed");
+        } else {
+            self.builder = self.builder.for_writes_without_transactions();
         }
         let listener = |application| {
             Arc::new(Listener {

@@ -273,7 +273,6 @@ fn outputs_from_before_a_removal_do_not_follow_those_of_the_next_owner() {
     });
 }
 
-/// Without idempotence, an output otherwise fails after `default.api.timeout.ms`.
 #[test]
 fn outputs_wait_for_an_unconfirmed_membership_without_expiring() {
     for idempotence in ["true", "false"] {

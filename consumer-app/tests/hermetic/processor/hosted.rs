@@ -120,10 +120,8 @@ fn an_ambiguous_code_is_named_and_outlasted_in_every_request(sweep: &Sweep) {
                 health(&service).await,
                 kafka_types::ErrorCode(code.code()).to_string(),
             );
-            // A Metadata response can still have its topics, and outputs can be written without a
-            // producer id.
-            let has_fallback = matches!(api, ApiKey::Metadata | ApiKey::InitProducerId)
-                && committed(&broker, 0) == 6;
+            // A Metadata response can still have its topics.
+            let has_fallback = api == ApiKey::Metadata && committed(&broker, 0) == 6;
             assert!(
                 broker.fault_hits(fault) > 0 && (health.contains(&name) || has_fallback),
                 "{health}"
@@ -155,6 +153,55 @@ fn a_policy_violation_that_lasts_stops_the_processor(sweep: &Sweep) {
             );
         });
     }
+}
+
+#[test]
+fn a_service_without_producer_ids_takes_outputs_and_dead_letters_only_with_the_key() {
+    async fn run_job(builder: ConsumerBuilder, topic: &str) -> Result<(), ProcessorError> {
+        let job = builder.processor(["t"]).until_end();
+        if topic == "dead" {
+            let job = job.dead_letter_topic("dead");
+            return job.run(|_| fail_if(true)).await;
+        }
+        let output = consumer_app::processor::Output::to("out");
+        let copy = move |_| std::future::ready(Ok::<_, BoxError>([output.clone()]));
+        job.run_transform(copy).await
+    }
+    for topic in ["out", "dead"] {
+        run(async {
+            let builder = TestBroker::builder().without_api(ApiKey::InitProducerId);
+            let builder = builder.topic("t", 1).topic("out", 1).topic("dead", 1);
+            let broker = builder.start_in_memory().unwrap();
+            append(&broker, 0, [0], 1);
+            let error = run_job(member(&broker), topic).await.unwrap_err();
+            let error = error.to_string();
+            assert!(error.contains("enable.idempotence=false"), "{error}");
+            assert_eq!(broker.records(topic).unwrap().len(), 0);
+
+            let plain = member(&broker).set("enable.idempotence", "false");
+            run_job(plain, topic).await.unwrap();
+            assert_eq!(broker.records(topic).unwrap().len(), 1);
+        });
+    }
+}
+
+#[test]
+fn outputs_without_idempotence_outlast_an_outage() {
+    let (log, ()) = crate::support::log::logged(|| {
+        run(async {
+            let broker = pipeline::cluster(TestBroker::builder(), 1, 6);
+            let outage = Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce);
+            let outage = broker.inject(outage);
+            let plain = member(&broker).set("enable.idempotence", "false");
+            let service = pipeline::start(plain.processor(["t"]), succeed);
+            sleep(SECOND * 150).await;
+            broker.remove_fault(outage);
+            pipeline::complete(&broker, 1, 6).await;
+            service.stop().await;
+            assert!(broker.requests_of(ApiKey::InitProducerId).is_empty());
+        });
+    });
+    assert!(!log.contains("skipped keys"), "{log}");
 }
 
 sweep!(a_refusal_is_final_at_the_start_and_later_only_if_it_lasts);

@@ -255,16 +255,15 @@ fn a_waiting_output_delays_only_later_records_and_is_written_once_in_the_end(swe
 }
 
 sweep!(an_output_waits_without_idempotence_too);
-/// Such a producer gives each write a deadline.
 fn an_output_waits_without_idempotence_too(sweep: &Sweep) {
     for trouble in sweep.one_of(TROUBLES) {
         run(async {
             let builder = TestBroker::builder().auto_create_topics(false);
             let broker = cluster(builder.topic("tenant", 1), 2, COUNT);
-            let denial = Fault::error(ResponseError::ClusterAuthorizationFailed);
-            broker.inject(denial.on(ApiKey::InitProducerId));
             trouble.begin(&broker, "tenant");
-            let service = start_routing(processor(&broker).on_unwritable_topic(Wait), is_victim);
+            let plain = member(&broker).set("enable.idempotence", "false");
+            let processor = plain.processor(["t"]).on_unwritable_topic(Wait);
+            let service = start_routing(processor, is_victim);
             sleep(MISSING_AFTER * 3).await;
             trouble.end(&broker, "tenant");
             complete(&broker, 2, COUNT).await;
@@ -272,6 +271,25 @@ fn an_output_waits_without_idempotence_too(sweep: &Sweep) {
             service.stop().await;
         });
     }
+}
+
+/// Kafka denies a producer id to a principal that may write to no topic.
+#[test]
+fn an_output_waits_for_the_acl_that_permits_a_producer_id() {
+    run(async {
+        let broker = cluster(TestBroker::builder().topic("tenant", 1), 2, COUNT);
+        let denial = Fault::error(ResponseError::ClusterAuthorizationFailed);
+        let denial = broker.inject(denial.on(ApiKey::InitProducerId));
+        let service = start_routing(processor(&broker).on_unwritable_topic(Wait), is_victim);
+        sleep(MISSING_AFTER * 3).await;
+        assert_eq!(count(&broker, "tenant"), 0);
+        let health = health(&service.handle).await.to_string();
+        assert!(health.contains("grant Write on the topic"), "{health}");
+        broker.remove_fault(denial);
+        complete(&broker, 2, COUNT).await;
+        assert_eq!(count(&broker, "tenant"), 1);
+        service.stop().await;
+    });
 }
 
 sweep!(long, an_operator_can_give_up_a_waiting_output);

@@ -1,4 +1,4 @@
-//! A retry writes no duplicate, unless the cluster refuses idempotence at that time.
+//! A retry writes no duplicate, unless the application has turned idempotence off.
 
 use super::*;
 
@@ -52,9 +52,6 @@ fn the_first_write_after_a_late_acl_is_idempotent() {
         let broker = broker(1);
         let producer = start(&broker, &[]);
         broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
-        broker.inject(next_write(Fault::error(
-            ResponseError::TopicAuthorizationFailed,
-        )));
         producer.send(numbered(0)).await.unwrap_err();
         broker.clear_faults();
         lose_next_response(&broker);
@@ -65,144 +62,58 @@ fn the_first_write_after_a_late_acl_is_idempotent() {
 }
 
 #[test]
-fn no_record_is_written_twice_once_a_refusal_has_ended() {
-    // Directly after the refusal, the first attempt has no sequence number, so it cannot be
-    // repeated.
-    for (wait, expected) in [
-        (Duration::ZERO, Err(Outcome::Unknown)),
-        (10 * SECOND, Ok(())),
+fn a_cluster_that_rejects_idempotence_gets_no_record_until_the_key_turns_it_off() {
+    let on_write = |code| Fault::error(code).on(ApiKey::Produce);
+    for (fault, kind) in [
+        (
+            refusal(ResponseError::ClusterAuthorizationFailed),
+            SendErrorKind::Unauthorized,
+        ),
+        (
+            refusal(ResponseError::UnknownServerError),
+            SendErrorKind::TimedOut,
+        ),
+        (
+            on_write(ResponseError::ClusterAuthorizationFailed).times(1),
+            SendErrorKind::Unauthorized,
+        ),
+        (
+            on_write(ResponseError::UnsupportedForMessageFormat).times(1),
+            SendErrorKind::Rejected,
+        ),
     ] {
         run(async {
             let broker = broker(1);
-            let producer = start(&broker, &[]);
-            broker.inject(refusal(ResponseError::BrokerNotAvailable));
-            producer.send(numbered(0)).await.unwrap();
-            let health = producer.health().await.to_string();
-            broker.clear_faults();
-            sleep(wait).await;
-            lose_next_response(&broker);
-            let result = producer.send(numbered(1)).await;
-            assert_eq!(numbers(&broker), [0, 1]);
-            assert_eq!(result.map(drop).map_err(|error| error.outcome()), expected);
-            assert!(
-                health.contains("BROKER_NOT_AVAILABLE") && !health.contains("grant"),
-                "{health}"
-            );
-            assert_eq!(producer.health().await.to_string(), "healthy");
-        });
-    }
-}
+            broker.inject(fault);
+            let error = start(&broker, &[]).send(numbered(0)).await.unwrap_err();
+            assert_eq!((error.kind(), error.outcome()), (kind, Outcome::NotWritten));
+            let error = error.to_string();
+            assert!(error.contains("enable.idempotence=false"), "{error}");
 
-/// A broker before Kafka 2.4 names no invalid record, so the batch is halved several times. The
-/// refusal ends at each point of that search.
-#[test]
-fn no_part_of_a_batch_in_doubt_is_sent_again_once_a_refusal_has_ended() {
-    let round_trip = SECOND / 100;
-    for round_trips in 5..45 {
-        run(async {
-            let builder = TestBroker::builder().api_versions(ApiKey::Produce, 3..=7);
-            let broker = builder.topic("other", 1).start_in_memory().unwrap();
-            let compacted = [("cleanup.policy", "compact")];
-            broker.create_topic_with("t", 1, compacted).unwrap();
-            broker.set_link(Link::default().round_trip(round_trip));
-            let producer = start(&broker, &[]);
-            broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
-            producer.send(numbered(-1)).await.unwrap();
-            broker.inject(next_write(Fault::close()));
-            let outputs = (0..64).map(|number| match number {
-                1 => Output::to("t").partition(0),
-                _ => numbered(number),
-            });
-            let receipts = Vec::from_iter(outputs.map(|output| enqueue(&producer, output)));
-            sleep(round_trips * round_trip).await;
-
-            // The first write to a topic tries idempotence again.
-            broker.clear_faults();
-            producer.send(Output::to("other")).await.unwrap();
-            let written = numbers(&broker);
-            join_all(receipts).await;
-            assert_eq!(numbers(&broker), written, "{round_trips} round trips");
+            let plain = start(&broker, &[("enable.idempotence", "false")]);
+            plain.send(numbered(1)).await.unwrap();
+            assert_eq!(numbers(&broker), [1]);
+            assert_eq!(plain.health().await.to_string(), "healthy");
         });
     }
 }
 
 #[test]
-fn a_lasting_refusal_costs_few_requests_and_keeps_the_retries() {
+fn a_record_waits_for_a_producer_id_that_is_unavailable_for_a_minute() {
     run(async {
         let broker = broker(1);
+        let outage = broker.inject(refusal(ResponseError::BrokerNotAvailable));
         let producer = start(&broker, &[]);
-        broker.inject(refusal(ResponseError::ClusterAuthorizationFailed));
-        broker.inject(next_write(Fault::close()));
-        for number in 0..25 {
-            producer.send(numbered(number)).await.unwrap();
-            sleep(SECOND).await;
-        }
-        assert_eq!(numbers(&broker), Vec::from_iter(0..25));
-        assert!(broker.requests_of(ApiKey::InitProducerId).len() <= 4);
-    });
-}
-
-#[test]
-fn a_topics_refusal_concerns_only_that_topic_while_it_lasts() {
-    run(async {
-        let broker = broker(1);
-        broker.create_topic("old", 1).unwrap();
-        let producer = start(&broker, &[]);
-        broker.inject(next_write(Fault::error(
-            ResponseError::UnsupportedForMessageFormat,
-        )));
-        producer.send(Output::to("old")).await.unwrap();
+        let receipt = enqueue(&producer, numbered(0));
+        sleep(60 * SECOND).await;
+        let health = producer.health().await.to_string();
+        assert!(health.contains("BROKER_NOT_AVAILABLE"), "{health}");
+        assert_eq!(numbers(&broker), [0; 0]);
+        broker.remove_fault(outage);
         lose_next_response(&broker);
-        producer.send(numbered(0)).await.unwrap();
+        receipt.await.unwrap();
         assert_eq!(numbers(&broker), [0]);
-        assert!(producer.health().await.to_string().contains("topic old"));
-
-        sleep(10 * SECOND).await;
-        lose_next_response(&broker);
-        producer.send(Output::to("old")).await.unwrap();
-        assert_eq!(broker.records("old").unwrap().len(), 2);
-        assert_eq!(producer.health().await.to_string(), "healthy");
     });
-}
-
-#[test]
-fn a_batch_in_doubt_is_not_sent_again_once_another_partition_has_ended_the_topics_refusal() {
-    run(async {
-        let broker = three_brokers();
-        let producer = start(&broker, &[("retry.backoff.ms", "1000")]);
-        let refusal = Fault::error(ResponseError::UnsupportedForMessageFormat);
-        broker.inject(next_write(refusal));
-        producer.send(numbered(0)).await.unwrap();
-        lose_next_response(&broker);
-        let receipt = enqueue(&producer, numbered(1));
-        sleep(SECOND / 10).await;
-        producer.send(numbered(2).partition(1)).await.unwrap();
-        assert_eq!(failure(receipt.await).1, Outcome::Unknown);
-        assert_eq!(broker.records("t").unwrap().len(), 3);
-    });
-}
-
-#[test]
-fn a_metadata_error_does_not_end_a_topics_refusal() {
-    for code in [
-        ResponseError::UnknownTopicOrPartition,
-        ResponseError::LeaderNotAvailable,
-    ] {
-        run(async {
-            let broker = broker(1);
-            let producer = start(&broker, &[]);
-            let refusal = Fault::error(ResponseError::UnsupportedForMessageFormat);
-            broker.inject(next_write(refusal));
-            producer.send(numbered(0)).await.unwrap();
-            broker.inject(next_write(Fault::close()));
-            let lookup = Fault::error(code).on(ApiKey::Metadata).topic("t");
-            let lookup = broker.inject(lookup.times(1));
-            producer.send(numbered(1)).await.unwrap();
-            assert_eq!(broker.fault_hits(lookup), 1);
-            assert_eq!(numbers(&broker), [0, 1]);
-            assert!(producer.health().await.to_string().contains("topic t"));
-        });
-    }
 }
 
 /// Jepsen, Redpanda #3039.

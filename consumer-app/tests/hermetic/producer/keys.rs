@@ -118,24 +118,6 @@ fn a_level_for_a_codec_without_levels_is_reported() {
 }
 
 #[test]
-fn a_lack_of_idempotence_fails_the_records_only_if_the_key_is_set() {
-    run(async {
-        let broker = broker(1);
-        broker.inject(
-            Fault::error(ResponseError::ClusterAuthorizationFailed).on(ApiKey::InitProducerId),
-        );
-        let strict = start(&broker, &[("enable.idempotence", "true")]);
-        assert_eq!(
-            failure(strict.send(numbered(0)).await),
-            (SendErrorKind::Unauthorized, Outcome::NotWritten)
-        );
-        let lenient = start(&broker, &[]);
-        lenient.send(numbered(1)).await.unwrap();
-        assert!(lenient.health().await.to_string().contains("idempotence"));
-    });
-}
-
-#[test]
 fn a_guessed_dialect_warns_unless_the_partitioner_is_set() {
     let (java, chosen) = (ConsumerConfig::default(), ConsumerConfig::librdkafka());
     let timeout = ("message.timeout.ms", "5000");

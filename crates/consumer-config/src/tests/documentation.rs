@@ -15,7 +15,7 @@ Every key of librdkafka 2.16, of the Java 4.4 consumer, producer and admin clien
 clients is recognized. [Configuration files](guide/configuration-files.md) describes the sources and the two dialects.
 Group keys have no effect without `group.id`. TLS and SASL keys are an error unless `security.protocol` is set.
 A consumer accepts any value for the keys under Outputs and Producer; a producer validates them when it starts. A
-processor applies only those under Outputs, and `message.max.bytes`.
+processor applies only those under Outputs, `enable.idempotence` and `message.max.bytes`.
 A producer and a processor with outputs reject `partitioner.class` and `partitioner.ignore.keys`, unless they have Java's
 default.
 Under Outputs and Producer, the default column gives the value that applies while a key is unset. Elsewhere, none means

@@ -1,6 +1,5 @@
 //! The producer id and epoch with which batches are written (KIP-98, KIP-360).
 
-use super::refusals::Refusals;
 use crate::ProducerConfig;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +56,6 @@ pub(super) enum Epochs {
 #[derive(Debug)]
 pub(super) struct Identity {
     pub(super) mode: Mode,
-    /// Where the cluster has rejected idempotence, so that `mode` does not apply.
-    pub(super) refusals: Refusals,
 }
 
 impl Identity {
@@ -68,10 +65,7 @@ impl Identity {
             (None, true) => Mode::Idempotent(None),
             (None, false) => Mode::Plain,
         };
-        Self {
-            mode,
-            refusals: Refusals::default(),
-        }
+        Self { mode }
     }
 
     pub(super) const fn epochs(&self) -> Epochs {
@@ -86,14 +80,6 @@ impl Identity {
         match self.mode {
             Mode::Transactional(Some(session)) => Some(session.protocol),
             _ => None,
-        }
-    }
-
-    /// The mode of the topic's next batch, which is plain after a refusal.
-    pub(super) fn mode_for(&self, topic: &str) -> Mode {
-        match self.mode {
-            Mode::Idempotent(_) if self.refusals.are_valid_for(topic) => Mode::Plain,
-            mode => mode,
         }
     }
 

@@ -327,17 +327,15 @@ impl Pipeline {
         Some(self.sent[0].transmit())
     }
 
-    /// Removes a batch that `node` has acknowledged, and returns it with the producer id that it
-    /// had.
+    /// Removes a batch that `node` has acknowledged, and returns it.
     pub(super) fn acknowledged(
         &mut self,
         id: BatchId,
         node: NodeId,
         now: Instant,
-    ) -> Option<(Batch, Option<ProducerId>)> {
+    ) -> Option<Batch> {
         if self.is_substitute(id) {
-            let producer = self.first()?.producer();
-            return Some((self.substitute_acknowledged()?, producer));
+            return self.substitute_acknowledged();
         }
         let index = self.sent.iter().position(|it| it.batch.id() == id)?;
         let written = self.sent.remove(index);
@@ -359,8 +357,7 @@ impl Pipeline {
             self.substitutes = None;
             self.end_search(&written);
         }
-        let producer = written.producer();
-        Some((written.batch, producer))
+        Some(written.batch)
     }
 
     /// Notes that the broker has closed the connection, possibly because of this batch's size.
@@ -381,9 +378,11 @@ impl Pipeline {
         }
     }
 
-    /// Ends a batch's attempt without an acknowledgement, and returns the batch.
-    pub(super) fn failed(&mut self, id: BatchId, rejection: Box<Rejection>) -> Option<&Sent> {
-        let index = self.index_of_attempt(id)?;
+    /// Ends a batch's attempt without an acknowledgement.
+    pub(super) fn failed(&mut self, id: BatchId, rejection: Box<Rejection>) {
+        let Some(index) = self.index_of_attempt(id) else {
+            return;
+        };
         let sent = &mut self.sent[index];
         sent.attempt = Attempt::Failed;
         // After a timeout or a lost leadership, the batch may be in the log although the attempt
@@ -402,7 +401,6 @@ impl Pipeline {
             self.end_probe(&rejection.error);
         }
         self.failure.get_or_insert(rejection);
-        self.sent.get(index)
     }
 
     /// Ends a round that has a failure, once all its batches have their responses. Returns that

@@ -232,7 +232,6 @@ impl Writer {
             // A request whose records all have their results holds up no caller.
             silent: if self.has_records() { busy.max() } else { None },
             throttle: self.throttle().map(|(_, time)| time),
-            refusal: self.identity.refusals.first().cloned(),
             ..Status::default()
         }
     }

@@ -31,7 +31,6 @@ struct Harness {
     timestamp: i64,
     results: Vec<(u64, Result<(), SendFailure>)>,
     failed_outputs: BTreeSet<Ticket>,
-    warnings: usize,
     compressions: usize,
     /// The latest Metadata request, and the Produce requests without a response.
     lookup: Option<RequestId>,
@@ -49,7 +48,6 @@ impl Harness {
             timestamp: 0,
             results: Vec::new(),
             failed_outputs: BTreeSet::new(),
-            warnings: 0,
             compressions: 0,
             lookup: None,
             in_flight: VecDeque::new(),
@@ -106,7 +104,6 @@ impl Harness {
                         writer.compressed(job, bytes);
                     }
                     Effect::CompleteSend(CallId(call), result) => self.results.push((call, result)),
-                    Effect::IdempotenceUnavailable(_) => self.warnings += 1,
                     _ => {}
                 }
             }
@@ -265,45 +262,6 @@ fn a_leader_that_returns_gets_no_batch_while_one_is_in_flight_to_another() {
         }
     }
     assert_eq!(receivers, [NodeId(2)]);
-}
-
-#[test]
-fn the_fallback_from_idempotence_warns_once() {
-    let mut test = Harness::new();
-    test.producer_id = Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
-    for call in 0..3 {
-        test.send(call, numbered(0..1));
-        let request = test.produce();
-        assert_eq!(header(&request).producer_id(), None);
-        test.respond(&request, ErrorCode::NONE);
-    }
-    assert_eq!(test.warnings, 1);
-}
-
-#[test]
-fn only_failures_of_init_producer_id_count_towards_the_fallback() {
-    let mut test = Harness::new();
-    test.send(0, numbered(0..1));
-    let (mut lookups, mut rejections) = (0, 0);
-    while test.warnings == 0 {
-        test.now += 2 * SECOND;
-        for effect in test.advance() {
-            match effect {
-                Effect::RequestMetadata(..) => {
-                    lookups += 1;
-                    test.describe_leaders(vec![(lookups > 20).then_some(NODE)]);
-                }
-                Effect::RequestProducerId(node, _) => {
-                    rejections += 1;
-                    let response = Ok(Err(ErrorCode::BROKER_NOT_AVAILABLE));
-                    (test.machine.writer).producer_id_received(node, response);
-                }
-                Effect::IdempotenceUnavailable(_) => test.warnings += 1,
-                _ => {}
-            }
-        }
-    }
-    assert_eq!(rejections, 11);
 }
 
 #[test]

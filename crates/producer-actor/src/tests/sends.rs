@@ -114,17 +114,13 @@ fn only_a_missing_topic_ends_the_retries_of_an_idempotent_send() {
 }
 
 #[test]
-fn a_plain_send_times_out_and_is_withdrawn() {
+fn a_plain_send_is_retried_until_it_is_withdrawn() {
     run(async {
         let broker = start(TestBroker::builder());
-        let (producer, start) = (producer(&broker, |_| {}), Instant::now());
+        let producer = producer(&broker, |_| {});
         broker.inject(Fault::error(ResponseError::NotEnoughReplicas).on(ApiKey::Produce));
-        let error = producer.send_all(numbered(0..2)).await.unwrap_err().error;
-        assert!(
-            matches!(error, ProduceError::TimedOut { last: Some(_), .. }),
-            "{error}"
-        );
-        assert_eq!(start.elapsed(), 60 * SECOND);
+        let sending = producer.send_all(numbered(0..2));
+        timeout(90 * SECOND, sending).await.unwrap_err();
         broker.clear_faults();
         producer.send_all(numbered([2])).await.unwrap();
         assert_eq!(numbers(&broker).await, [2]);
@@ -133,40 +129,15 @@ fn a_plain_send_times_out_and_is_withdrawn() {
 }
 
 #[test]
-fn idempotence_is_used_where_the_cluster_permits_it() {
-    let kafka_2_1 = TestBroker::builder()
-        .api_versions(ApiKey::InitProducerId, 0..=1)
-        .api_versions(ApiKey::Produce, 3..=7);
-    let rejected = |api, code| (TestBroker::builder(), Some(error_once(api, code)), -1);
-    let cases = [
-        (kafka_2_1, None, 0),
-        (
-            TestBroker::builder().without_api(ApiKey::InitProducerId),
-            None,
-            -1,
-        ),
-        rejected(
-            ApiKey::InitProducerId,
-            ResponseError::ClusterAuthorizationFailed,
-        ),
-        (
-            TestBroker::builder(),
-            Some(Fault::error(ResponseError::UnknownServerError).on(ApiKey::InitProducerId)),
-            -1,
-        ),
-        rejected(ApiKey::Produce, ResponseError::ClusterAuthorizationFailed),
-        rejected(ApiKey::Produce, ResponseError::UnsupportedForMessageFormat),
-    ];
-    for (builder, fault, expected) in cases {
-        run(async {
-            let (broker, producer) = idempotent(builder);
-            if let Some(fault) = fault {
-                broker.inject(fault);
-            }
-            producer.send_all(numbered(0..2)).await.unwrap();
-            assert_eq!(sequences(&broker).await, [(expected, i32::from(expected))]);
-        });
-    }
+fn idempotence_works_with_the_versions_of_kafka_2_1() {
+    run(async {
+        let kafka_2_1 = TestBroker::builder()
+            .api_versions(ApiKey::InitProducerId, 0..=1)
+            .api_versions(ApiKey::Produce, 3..=7);
+        let (broker, producer) = idempotent(kafka_2_1);
+        producer.send_all(numbered(0..2)).await.unwrap();
+        assert_eq!(sequences(&broker).await, [(0, 0)]);
+    });
 }
 
 #[test]

@@ -263,12 +263,6 @@ impl Cell {
             ApiKey::Produce if is_in(&[MISSING_TOPIC]) && is_once => Reaction::Resend,
             // The metadata still lists the topic.
             ApiKey::Produce if is_in(&[MISSING_TOPIC]) => Reaction::RecoverOrStop,
-            // Without transactions, the producer can do without an id, and so without the ACL for
-            // one.
-            ApiKey::InitProducerId if self.mode == Mode::Pipeline(Writes::Idempotent) => {
-                Reaction::Recover
-            }
-            ApiKey::Produce if is_in(&[CLUSTER_ACL]) && is_once => Reaction::Recover,
             // No other instance has a random id, so a coordinator's own abort must have made the
             // epoch stale.
             ApiKey::InitProducerId if is_in(&[FENCED]) && is_once => Reaction::Recover,

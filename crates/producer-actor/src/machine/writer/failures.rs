@@ -26,12 +26,15 @@ impl Writer {
     /// The policy for the topic that the error reports as missing or denied; `None` for any other
     /// error.
     pub(super) fn policy_for(&self, error: &ProduceError) -> Option<UnwritableTopic> {
-        let topic = error.unwritable_topic()?;
-        Some(if self.config.awaited_topics.contains(topic) {
+        Some(self.policy_for_topic(error.unwritable_topic()?))
+    }
+
+    pub(super) fn policy_for_topic(&self, topic: &Arc<str>) -> UnwritableTopic {
+        if self.config.awaited_topics.contains(topic) {
             UnwritableTopic::Wait
         } else {
             self.config.unwritable_topic
-        })
+        }
     }
 
     /// The policy for the queue's latest failure.

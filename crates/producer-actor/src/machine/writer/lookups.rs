@@ -90,10 +90,6 @@ impl Writer {
             }
             is_in_use
         });
-        // A Metadata error removes a topic from the cluster, even while it has records.
-        let is_in_use =
-            |topic: &str| self.cluster.topics.contains_key(topic) || self.queues.has_topic(topic);
-        self.identity.refusals.expire(now, is_in_use);
     }
 
     /// Sends a Metadata request if a queue lacks its leader or a topic is stale, or if the current
@@ -308,10 +304,6 @@ impl Writer {
     fn topic_described(&mut self, topic: &Arc<str>, leaders: &Leaders) {
         self.missing_topics.remove(topic);
         let count = self.cluster.count(topic);
-        // The ACL that has made a topic visible may also permit a producer id.
-        if count.is_none() {
-            self.identity.refusals.invalidate(topic);
-        }
         let batch_size = self.config.batch_size;
         let random = self.jitter.next();
         self.cluster

@@ -33,8 +33,6 @@ enum Remedy {
     FailRecord,
     /// The broker expects other sequence numbers.
     RenewEpoch,
-    /// The broker rejects any batch that has sequence numbers, with this code.
-    OmitSequences(ErrorCode),
     /// The broker has another batch under the number of a substitute, which is a copy of a batch
     /// without its withdrawn outputs.
     RuleOutSubstitute,
@@ -109,12 +107,6 @@ impl Writer {
             {
                 Remedy::RenewEpoch
             }
-            Some(
-                code @ (ErrorCode::CLUSTER_AUTHORIZATION_FAILED
-                | ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT),
-            ) if is_idempotent && !self.config.intake.needs_idempotence => {
-                Remedy::OmitSequences(code)
-            }
             Some(ErrorCode::CONCURRENT_TRANSACTIONS) if is_transactional => Remedy::AwaitMarkers,
             _ if self.is_retried(error) => Remedy::Retry,
             _ if self.policy_for(error) == Some(UnwritableTopic::Reject) => Remedy::FailPartition,
@@ -169,14 +161,6 @@ impl Writer {
                 self.release_pipeline(id, &error);
                 self.queues[id].pipeline.renew_epoch();
                 self.back_off(id, error);
-            }
-            Remedy::OmitSequences(code) => {
-                // The broker rejects every batch with a producer id, because of an ACL or the
-                // topic's message format. The batches are sent again without one. The broker could
-                // not recognize those in doubt then, so an application's records in them fail.
-                let topic = Arc::clone(&self.queues[id].destination.topic);
-                self.refused(Some(topic), code);
-                self.release_pipeline(id, &error);
             }
             // The substitute was out of order, so the broker has an earlier transmission under its
             // number. Those are repeated unchanged until the broker acknowledges one as a

@@ -104,7 +104,7 @@ impl Writer {
             return false;
         }
         let pipeline = &queue.pipeline;
-        let mode = self.identity.mode_for(&queue.destination.topic);
+        let mode = self.identity.mode;
         let may_send = match pipeline.lack(mode) {
             Some(Lack::Transaction | Lack::Epoch) => false,
             _ if pipeline.is_in_flight() => pipeline.accepts_more(self.now, mode, leader),
@@ -352,7 +352,7 @@ impl Writer {
         let queue = &mut self.queues[id];
         let to = &queue.destination;
         let partition = to.topic_partition()?;
-        let mode = self.identity.mode_for(&to.topic);
+        let mode = self.identity.mode;
         let topic = self.cluster.topics.get(&to.topic)?;
         queue.pipeline.direct_to(node);
         let Transmission {

@@ -125,17 +125,13 @@ impl Writer {
     /// records without a result.
     fn acknowledged(&mut self, node: NodeId, id: QueueId, batch: BatchId, first: Written) -> bool {
         let queue = &mut self.queues[id];
-        let Some((mut batch, producer)) = queue.pipeline.acknowledged(batch, node, self.now) else {
+        let Some(mut batch) = queue.pipeline.acknowledged(batch, node, self.now) else {
             return false;
         };
         let to = &queue.destination;
         let has_written = !batch.runs().is_empty();
         self.results.written(to, &mut batch, first);
         batch.recycle(&mut self.pool);
-        // The topic has accepted sequence numbers, so any earlier refusal of idempotence has ended.
-        if producer.is_some() {
-            self.identity.refusals.sequence_accepted(&to.topic);
-        }
         if !queue.pipeline.has_failed() {
             // The partition works again. If the batch was a part or a substitute of one in doubt,
             // its acknowledgement may show that the others are not in the log. They then wait for
@@ -152,6 +148,7 @@ impl Writer {
     /// Fails the records that the response names as invalid. The others wait for the end of the
     /// round.
     fn attempt_failed(&mut self, id: QueueId, batch: BatchId, mut rejection: Box<Rejection>) {
+        self.explain_rejection(&mut rejection.error);
         let queue = &mut self.queues[id];
         let to = &queue.destination;
         let pipeline = &mut queue.pipeline;
@@ -160,12 +157,7 @@ impl Writer {
         let records = pipeline.get(batch).map_or(0, |sent| sent.batch().len());
         rejection.records.retain(|position, _| *position < records);
         let named = rejection.records.clone();
-        let sent = pipeline.failed(batch, rejection);
-        // A retry without sequence numbers could be a duplicate, so the next batch tries
-        // idempotence again.
-        if sent.is_some_and(|sent| sent.producer().is_none()) {
-            self.identity.refusals.invalidate(&to.topic);
-        }
+        pipeline.failed(batch, rejection);
         if !named.is_empty() {
             pipeline.change(batch, |batch, outcome| {
                 batch.separate();

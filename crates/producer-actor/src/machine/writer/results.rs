@@ -14,7 +14,6 @@ use std::time::{Duration, Instant};
 
 use super::Writer;
 use crate::machine::batch::{Batch, Encoded, Run};
-use crate::machine::identity::Mode;
 use crate::machine::queue::{Destination, Queue, QueueId};
 use crate::{Cause, Failure, Outcome, ProduceError, Ticket, UnwritableTopic, Written};
 
@@ -183,20 +182,18 @@ impl Writer {
     }
 
     /// When the retries for the queue's oldest record end. An ambiguous error, such as a missing
-    /// topic, becomes final then. If idempotence is off, so does any error for records that are not
-    /// an application's. A request in flight runs to its own timeout, because the broker may be
-    /// about to acknowledge it.
+    /// topic, becomes final then. A request in flight runs to its own timeout, because the broker
+    /// may be about to acknowledge it.
     pub(in crate::machine) fn retries_end(&self, queue: &Queue) -> Option<Instant> {
         if queue.pipeline.is_in_flight() {
             return None;
         }
         let oldest = queue.oldest()?;
-        let since = match self.policy_of(queue) {
-            // The records wait for their missing or denied topic without a limit.
-            Some(UnwritableTopic::Wait) => return None,
-            _ if self.identity.mode == Mode::Plain && !oldest.is_at_most_once() => oldest.admitted,
-            _ => queue.ambiguous_since()?.max(oldest.admitted),
-        };
+        // The records wait for their missing or denied topic without a limit.
+        if self.policy_of(queue) == Some(UnwritableTopic::Wait) {
+            return None;
+        }
+        let since = queue.ambiguous_since()?.max(oldest.admitted);
         // The time starts again after a period in which the processor's outputs could not be sent.
         let since = self.window.attempts_since(since, self.now)?;
         since.checked_add(self.config.delivery_timeout)
