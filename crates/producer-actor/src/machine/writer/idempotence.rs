@@ -24,6 +24,9 @@ pub(super) struct IdRequests {
     in_flight: BTreeSet<NodeId>,
     /// The broker of the latest request, and when another one is tried if it has not responded.
     latest: Option<(NodeId, Instant)>,
+    /// The broker that has denied the latest request. It gets the next one too, because it is known
+    /// to respond.
+    denier: Option<NodeId>,
 }
 
 impl IdRequests {
@@ -52,9 +55,10 @@ impl Writer {
         if requests.failover().is_some_and(|until| self.now < until) {
             return;
         }
-        let first = requests
+        let next = requests
             .latest
             .map_or(leader, |(node, _)| NodeId(node.0.wrapping_add(1)));
+        let first = requests.denier.take().unwrap_or(next);
         let mut candidates = brokers.range(first..).chain(brokers.range(..first));
         let Some((&node, _)) = candidates.find(|(node, _)| !requests.in_flight.contains(node))
         else {
@@ -90,6 +94,7 @@ impl Writer {
             Err(WireError::UnsupportedVersion { .. }) => ErrorCode::UNSUPPORTED_VERSION,
             Err(error) => return self.lookup_failed(&waiting, &error),
         };
+        self.id_requests.denier = (!code.is_retried()).then_some(node);
         let reason = match code {
             _ if code.is_retriable() => "InitProducerId failed".to_owned(),
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED => format!(
