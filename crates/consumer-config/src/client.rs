@@ -88,9 +88,8 @@ section! {
         = OneOf::<MetadataRecoveryStrategy>::in_any_case(), MetadataRecoveryStrategy::Rebootstrap;
 
     /// Whether a new connection is rejected if it leads to another cluster than the client's.
-    /// Without SASL, Kafka 4.4 also rejects one that leads to another node (KIP-1242), so turn it off
-    /// for a proxy that leads all brokers' addresses to one node. It needs
-    /// `metadata.recovery.strategy=rebootstrap`.
+    /// Without SASL, Kafka 4.4 also rejects one that leads to another node (KIP-1242), so turn it
+    /// off for a proxy that leads all brokers' addresses to one node.
     "metadata.cluster.check.enable" => pub metadata_cluster_check_enable: bool = Flag, true;
 
     /// Time without metadata before the client reconnects through `bootstrap.servers` (KIP-1102).

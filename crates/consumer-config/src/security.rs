@@ -33,7 +33,7 @@ use kafka_wire::Address;
 use kafka_wire::connect::{Adaptive, Connect, LoginPolicy, Patience};
 use kafka_wire::sasl::{PasswordSource, TokenSource};
 
-use crate::{ConfigError, ConfigErrors, ConsumerConfig, MetadataRecoveryStrategy};
+use crate::{ConfigError, ConfigErrors, ConsumerConfig};
 
 /// The credentials that the application supplies in code.
 #[derive(Clone, Default)]
@@ -81,9 +81,7 @@ pub fn secure(
         config.socket_connection_setup_timeout_max(),
     );
     adaptive.set_login_policy(login_policy(config));
-    if config.metadata_cluster_check_enable()
-        && config.metadata_recovery_strategy() == MetadataRecoveryStrategy::Rebootstrap
-    {
+    if config.metadata_cluster_check_enable() {
         adaptive.check_cluster();
     }
     connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));

@@ -19,7 +19,6 @@ use actor_kit::{Alarm, Vital, earlier, now};
 use bytes::Bytes;
 use kafka_types::Peer;
 use kafka_wire::WireError;
-use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::admin::ClusterClient;
 use tokio::sync::{oneshot, watch};
@@ -59,8 +58,8 @@ pub struct ProducerActor {
     /// Serves the calls that write no records.
     admin: Rc<ClusterClient>,
     link_options: LinkOptions,
-    /// Receives the cluster's id, unless a consumer's metadata actor supplies that.
-    cluster_check: Option<Arc<ClusterCheck>>,
+    /// Whether it must request the cluster's id, because no consumer's metadata actor does.
+    checks_cluster: bool,
     alarm: Alarm,
     /// Reports a panic of this actor to its owner.
     vital: Vital,
@@ -82,7 +81,7 @@ impl ProducerActor {
             close_at: None,
             leaders: Pool::default(),
             coordinators: Pool::default(),
-            cluster_check: link_options.cluster_check().cloned(),
+            checks_cluster: link_options.cluster_check().is_some(),
             link_options,
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -100,7 +99,7 @@ impl ProducerActor {
     /// `delivery.timeout.ms`, and their consumer checks the cluster's id.
     pub(crate) fn for_lists(mut self) -> Self {
         self.config.intake.deadline = None;
-        self.cluster_check = None;
+        self.checks_cluster = false;
         self.shared
             .with(|intake| intake.machine.writer.config = self.config.clone());
         self
@@ -189,9 +188,8 @@ impl ProducerActor {
         match effect {
             Effect::RequestMetadata(id, peer, topics) => {
                 let auto_create = config.auto_create_topics;
-                let check = self.cluster_check.clone();
                 let request = async move |client: &ControlClient| {
-                    codec::metadata(client, &topics, auto_create, timeout, check.as_deref()).await
+                    codec::metadata(client, &topics, auto_create, timeout).await
                 };
                 self.call(ctx, leaders, peer, request, move |machine, response| {
                     machine.writer.metadata_received(id, response);
@@ -252,15 +250,14 @@ impl ProducerActor {
     /// Sends a request of a transaction, on the connections for the coordinators.
     fn coordinate(&mut self, call: Call, ctx: &mut Context<Self>) {
         let peer = call.peer.clone();
-        let check = self.cluster_check.clone();
+        let checks_cluster = self.checks_cluster;
         let shared = Arc::clone(&self.shared);
         let request = async move |client: &ControlClient| {
             // FindCoordinator names no cluster, so the connection to the coordinator that a
             // bootstrap server returns would go unchecked.
-            if check.is_some() && call.peer.node.is_none() {
+            if checks_cluster && call.peer.node.is_none() {
                 let topics = BTreeSet::new();
-                let found =
-                    codec::metadata(client, &topics, false, call.timeout, check.as_deref()).await?;
+                let found = codec::metadata(client, &topics, false, call.timeout).await?;
                 shared.with(|intake| intake.machine.writer.cluster.set_brokers(found.brokers));
             }
             codec::coordinate(client, call).await

@@ -16,7 +16,6 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::{Request, StrBytes, VersionRange};
 use kafka_types::{Address, ErrorCode, NodeId, TopicPartition};
-use kafka_wire::connect::ClusterCheck;
 use kafka_wire::control::ControlClient;
 
 pub(crate) use self::transactions::coordinate;
@@ -92,7 +91,6 @@ pub(crate) async fn metadata(
     topics: &BTreeSet<Arc<str>>,
     auto_create: bool,
     timeout: Duration,
-    check: Option<&ClusterCheck>,
 ) -> Wire<Metadata> {
     let topics = topics
         .iter()
@@ -102,12 +100,6 @@ pub(crate) async fn metadata(
         .with_allow_auto_topic_creation(auto_create);
     let api = (ApiKey::Metadata, METADATA_VERSIONS);
     let response = call(client, api, request, timeout).await?;
-    // A broker that is starting lists no brokers, and its cluster id is ignored.
-    if let Some(check) = check
-        && !response.brokers.is_empty()
-    {
-        check.learn(response.cluster_id.as_deref());
-    }
     let brokers = response
         .brokers
         .iter()

@@ -35,7 +35,7 @@ pub(crate) struct Expected {
 
 impl ClusterCheck {
     /// Adopts the id of a Metadata response, unless the client has its cluster already.
-    pub fn learn(&self, id: Option<&str>) {
+    fn learn(&self, id: Option<&str>) {
         let mut state = self.state();
         if state.id.is_none() {
             state.id = id.map(Arc::from);

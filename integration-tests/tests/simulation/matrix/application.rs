@@ -74,7 +74,7 @@ fn builder(process: &Arc<Process>) -> ConsumerBuilder {
         .set("metadata.max.age.ms", &millis(6 * SECOND));
     builder = match scenario.client {
         Client::Plain => builder,
-        Client::ClusterCheck => builder.set("metadata.cluster.check.enable", "true"),
+        Client::NoClusterCheck => builder.set("metadata.cluster.check.enable", "false"),
         Client::StatedSession => builder.set("session.timeout.ms", &millis(SESSION_TIMEOUT)),
         Client::Librdkafka => builder.config(&ConsumerConfig::librdkafka()),
         Client::Partitioner => builder.set("partitioner", "consistent"),

@@ -78,7 +78,7 @@ axes! {
         Partitioner,
         /// `ConsumerConfig::librdkafka()` supplies the isolation level and the partitioner.
         Librdkafka,
-        ClusterCheck,
+        NoClusterCheck,
         /// `session.timeout.ms` states the broker's value under KIP-848.
         StatedSession,
     }
