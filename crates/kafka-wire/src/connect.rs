@@ -16,8 +16,8 @@ pub mod tls;
 pub use adaptive::{Adaptive, SetupHistory};
 pub use authenticated::Authenticated;
 #[doc(hidden)]
-pub use cluster_check::ClusterCheck;
-pub(super) use cluster_check::{Expected, describes_cluster};
+pub use cluster_check::{ClusterCheck, Stay};
+pub(super) use cluster_check::{Expected, require_cluster};
 pub(super) use logins::Logins;
 #[doc(hidden)]
 pub use logins::{LoginPolicy, Patience};

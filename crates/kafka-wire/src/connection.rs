@@ -1,7 +1,7 @@
 //! Opens a broker connection: connects, negotiates versions, authenticates and checks the cluster.
 
 use super::catch_panic::catch_panic;
-use super::connect::{Connect, Probation, SetupHistory, Stream};
+use super::connect::{ClusterCheck, Connect, Probation, SetupHistory, Stream};
 use super::error::{SetupStep, WireError};
 use super::frame::{FrameReader, FrameWriter};
 use super::header::{self, RequestHeader};
@@ -99,6 +99,7 @@ impl Connection {
             writer.meter = meter.clone();
             let mut next_correlation_id = 0;
             let check = history.cluster_check();
+            writer.stay = check.map(ClusterCheck::stay);
             let method = Method::of(connector);
             // Before a login, Kafka accepts an ApiVersions request whichever broker it names.
             let expected = match (check, &method) {

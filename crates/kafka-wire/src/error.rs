@@ -236,7 +236,8 @@ pub enum WireError {
         /// The API.
         api: ApiKey,
     },
-    /// The connection's task was ended from outside, as happens when its runtime shuts down.
+    /// The client has ended the connection, because its runtime shuts down or it has moved to
+    /// another cluster.
     #[error("the connection to {peer} was shut down")]
     ShutDown {
         /// The broker.

@@ -4,6 +4,7 @@
 //! first Metadata response names the client's cluster. From then on, a new connection is used only
 //! once it has shown the same id. Only a failover (`control/failover.rs`) changes that id.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kafka_protocol::messages::{ApiKey, MetadataResponse};
@@ -14,7 +15,24 @@ use crate::{ApiVersionsMap, WireError};
 
 /// The cluster that a client's connections must reach.
 #[derive(Debug, Default)]
-pub struct ClusterCheck(Mutex<State>);
+pub struct ClusterCheck {
+    state: Mutex<State>,
+    failovers: AtomicU32,
+}
+
+/// The time that a client spends in one cluster. A failover ends it.
+#[derive(Debug, Clone)]
+pub struct Stay {
+    check: Arc<ClusterCheck>,
+    failovers: u32,
+}
+
+impl Stay {
+    /// Whether the client has moved to another cluster.
+    pub fn has_ended(&self) -> bool {
+        self.check.failovers.load(Ordering::Relaxed) != self.failovers
+    }
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -39,6 +57,19 @@ impl ClusterCheck {
         let mut state = self.state();
         if state.id.is_none() {
             state.id = id.map(Arc::from);
+        }
+    }
+
+    /// The id of the client's cluster, once a response has had one.
+    pub fn id(&self) -> Option<Arc<str>> {
+        self.state().id.clone()
+    }
+
+    /// The client's current stay.
+    pub fn stay(self: &Arc<Self>) -> Stay {
+        Stay {
+            check: Arc::clone(self),
+            failovers: self.failovers.load(Ordering::Relaxed),
         }
     }
 
@@ -71,23 +102,16 @@ impl ClusterCheck {
 
     /// Fails unless the response has the id of the client's cluster.
     pub(crate) fn verify(&self, peer: &Peer, response: &MetadataResponse) -> Result<(), WireError> {
-        let Some(expected) = self.state().id.clone() else {
+        let Some(expected) = self.id() else {
             return Ok(());
         };
         let found = id_of(response);
         if found == Some(&*expected) {
             return Ok(());
         }
-        let peer = peer.clone();
-        if !describes_cluster(response) {
-            return Err(WireError::Rejected {
-                peer,
-                api: ApiKey::Metadata,
-                code: ErrorCode::BROKER_NOT_AVAILABLE,
-            });
-        }
+        require_cluster(peer, response)?;
         Err(WireError::OtherCluster {
-            peer,
+            peer: peer.clone(),
             expected,
             found: found.map(Arc::from),
         })
@@ -123,17 +147,29 @@ impl ClusterCheck {
         }
         state.id = new;
         state.brokers.clear();
+        self.failovers.fetch_add(1, Ordering::Relaxed);
         true
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A broker that is starting lists no brokers, and may not know its cluster's id yet.
-pub(crate) fn describes_cluster(response: &MetadataResponse) -> bool {
+fn describes_cluster(response: &MetadataResponse) -> bool {
     ErrorCode(response.error_code).is_ok() && !response.brokers.is_empty()
+}
+
+pub(crate) fn require_cluster(peer: &Peer, response: &MetadataResponse) -> Result<(), WireError> {
+    if describes_cluster(response) {
+        return Ok(());
+    }
+    Err(WireError::Rejected {
+        peer: peer.clone(),
+        api: ApiKey::Metadata,
+        code: ErrorCode::BROKER_NOT_AVAILABLE,
+    })
 }
 
 fn id_of(response: &MetadataResponse) -> Option<&str> {
@@ -145,6 +181,7 @@ mod tests {
     use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 
     use super::*;
+    use crate::frame::FrameWriter;
 
     fn peer() -> Peer {
         Peer {
@@ -198,5 +235,21 @@ mod tests {
         assert!(!check.replace("old", Some("third".into())));
         assert!(check.observe(&peer(), &response(Some("old"))).is_err());
         assert!(check.observe(&peer(), &response(Some("new"))).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_connection_to_the_former_cluster_carries_nothing_after_a_failover() {
+        let check = Arc::new(check_of("old"));
+        let mut sent = Vec::new();
+        let mut writer = FrameWriter::new(&mut sent, peer());
+        writer.stay = Some(check.stay());
+        writer.queue().extend_from_slice(b"before");
+        writer.flush().await.unwrap();
+
+        check.replace("old", Some("new".into()));
+
+        writer.queue().extend_from_slice(b"after");
+        assert!(writer.flush().await.unwrap_err().is_retriable());
+        assert_eq!(sent, b"before");
     }
 }

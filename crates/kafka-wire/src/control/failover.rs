@@ -2,7 +2,7 @@
 //!
 //! A bootstrap address that leads to another cluster means a failover to a standby, or only that
 //! the address was reused: bootstrap lists usually name brokers. It is a failover if no known broker
-//! and no bootstrap server responds with the old id.
+//! and no bootstrap server responds with the old id, and most bootstrap servers have the new one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::task::{JoinSet, spawn_local};
 use tracing::warn;
 
 use super::{ControlClient, LinkOptions};
-use crate::connect::describes_cluster;
+use crate::connect::require_cluster;
 use crate::connection::request_without_topics;
 use crate::{Address, Peer, WireError};
 
@@ -35,7 +35,8 @@ pub(super) async fn connect(
     };
     // Silent brokers take longer than many callers wait. A task of its own reaches the decision all
     // the same, and their next attempt benefits from it.
-    let deciding = decide(options.clone(), Arc::clone(expected), found.clone());
+    let (old, new) = (Arc::clone(expected), found.clone());
+    let deciding = decide(options.clone(), peer.address.clone(), old, new);
     match spawn_local(deciding).await {
         Ok(Decision::Leave) => options.connect(peer.clone()).await,
         Ok(Decision::Stay) | Err(_) => Err(error),
@@ -47,21 +48,41 @@ enum Decision {
     Leave,
 }
 
-async fn decide(options: LinkOptions, old: Arc<str>, new: Option<Arc<str>>) -> Decision {
+/// `introducer` is the bootstrap server that has responded with the id `new`.
+async fn decide(
+    options: LinkOptions,
+    introducer: Address,
+    old: Arc<str>,
+    new: Option<Arc<str>>,
+) -> Decision {
     let (Some(history), Some(check)) = (options.connector.setup_history(), options.cluster_check())
     else {
         return Decision::Stay;
     };
-    let mut addresses = BTreeSet::from_iter(check.brokers());
-    addresses.extend(history.logins.bootstrap_servers());
+    let mut bootstrap = BTreeSet::from([introducer]);
+    bootstrap.extend(history.logins.bootstrap_servers());
+    let mut addresses = bootstrap.clone();
+    addresses.extend(check.brokers());
     let mut probes = JoinSet::new();
     for address in addresses {
-        probes.spawn_local(serves_own_cluster(address, options.clone()));
+        probes.spawn_local(probe(address, options.clone()));
     }
-    while let Some(probe) = probes.join_next().await {
-        if matches!(probe, Ok(true)) {
-            return Decision::Stay;
+    let mut moved = 0;
+    while let Some(result) = probes.join_next().await {
+        match result {
+            Ok(Ok(())) => return Decision::Stay,
+            Ok(Err(WireError::OtherCluster { peer, found, .. }))
+                if found == new && bootstrap.contains(&peer.address) =>
+            {
+                moved += 1;
+            }
+            _ => {}
         }
+    }
+    // Silence does not show a failover, because all brokers may be restarting. An operator moves the
+    // whole list, of which some servers may be down, whereas addresses are reused one by one.
+    if 2 * moved <= bootstrap.len() {
+        return Decision::Stay;
     }
     if check.replace(&old, new.clone()) {
         warn!(
@@ -73,17 +94,17 @@ async fn decide(options: LinkOptions, old: Arc<str>, new: Option<Arc<str>>) -> D
     Decision::Leave
 }
 
+/// Succeeds if `address` serves the client's cluster.
+///
 /// Only a connection to the client's cluster opens. The request shows that the broker also serves
 /// that cluster, and has not been retired with REBOOTSTRAP_REQUIRED (KIP-1102).
-async fn serves_own_cluster(address: Address, options: LinkOptions) -> bool {
+async fn probe(address: Address, options: LinkOptions) -> Result<(), WireError> {
     let peer = Peer {
         node: None,
         address,
     };
-    let Ok(client) = options.connect(peer).await else {
-        return false;
-    };
+    let client = options.connect(peer.clone()).await?;
     let request = request_without_topics();
-    let response = client.call(&request, options.setup_timeout).await;
-    response.is_ok_and(|response| describes_cluster(&response))
+    let response = client.call(&request, options.setup_timeout).await?;
+    require_cluster(&peer, &response)
 }

@@ -12,7 +12,7 @@ use kafka_types::Peer;
 use tokio::io::AsyncWrite;
 
 use super::HEAD;
-use crate::connect::Meter;
+use crate::connect::{Meter, Stay};
 use crate::error::WireError;
 
 /// The most parts in one vectored write.
@@ -35,6 +35,8 @@ pub struct FrameWriter<W> {
     /// The number of bytes at the start of `queue` whose frames an earlier, cancelled flush has
     /// reported to the meter.
     metered: usize,
+    /// The client's stay in the cluster that this connection leads to.
+    pub(crate) stay: Option<Stay>,
 }
 
 /// Shows lengths in place of the data, which must not reach a log.
@@ -59,6 +61,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
             flushed: true,
             meter: None,
             metered: 0,
+            stay: None,
         }
     }
 
@@ -99,7 +102,8 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ///
     /// # Errors
     ///
-    /// [`Lost`](WireError::Lost); the connection is unusable afterwards.
+    /// [`Lost`](WireError::Lost), or [`ShutDown`](WireError::ShutDown) after a failover. The
+    /// connection is unusable afterwards.
     pub async fn flush(&mut self) -> Result<(), WireError> {
         poll_fn(|task| self.poll_flush(task)).await
     }
@@ -108,6 +112,12 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     #[doc(hidden)]
     #[inline]
     pub fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<Result<(), WireError>> {
+        // A cluster that the client has left may respond again, and would then acknowledge records
+        // that nobody reads.
+        if self.stay.as_ref().is_some_and(Stay::has_ended) {
+            let peer = self.peer.clone();
+            return Poll::Ready(Err(WireError::ShutDown { peer }));
+        }
         self.poll_write_queue(task)
             .map_err(|error| WireError::Lost {
                 peer: self.peer.clone(),
