@@ -19,6 +19,7 @@ use actor_kit::{Alarm, Vital, earlier, now};
 use bytes::Bytes;
 use kafka_types::Peer;
 use kafka_wire::WireError;
+use kafka_wire::connect::{ClusterCheck, Stay};
 use kafka_wire::control::{ControlClient, LinkOptions, Pool};
 use metadata_actor::admin::ClusterClient;
 use tokio::sync::{oneshot, watch};
@@ -60,6 +61,8 @@ pub struct ProducerActor {
     link_options: LinkOptions,
     /// Whether it must request the cluster's id, because no consumer's metadata actor does.
     checks_cluster: bool,
+    /// The stay in the cluster that the machine's state is about.
+    stay: Option<Stay>,
     alarm: Alarm,
     /// Reports a panic of this actor to its owner.
     vital: Vital,
@@ -82,6 +85,7 @@ impl ProducerActor {
             leaders: Pool::default(),
             coordinators: Pool::default(),
             checks_cluster: link_options.cluster_check().is_some(),
+            stay: link_options.cluster_check().map(ClusterCheck::stay),
             link_options,
             alarm: Alarm::default(),
             vital: Vital::default(),
@@ -286,7 +290,13 @@ impl ProducerActor {
         let link = pool(self).link(peer, &options);
         let call = async move {
             let client = link.client().await?;
+            let stay = options.cluster_check().map(ClusterCheck::stay);
             let response = request(client).await?;
+            // A late response must not bring the former cluster's producer id back.
+            if stay.is_some_and(|stay| stay.has_ended()) {
+                let peer = link.peer().clone();
+                return Err(WireError::ShutDown { peer });
+            }
             Ok((response, link))
         };
         ctx.spawn(wrap_future::<_, Self>(call).map(move |result, actor, ctx| {
@@ -297,8 +307,24 @@ impl ProducerActor {
                 pool(actor).keep(now(), kept);
                 response
             });
-            actor.update(ctx, |intake| deliver(&mut intake.machine, response));
+            // Each connection to the new cluster is opened here, before it carries a batch.
+            let has_moved = actor.follow_failover();
+            actor.update(ctx, |intake| {
+                if has_moved {
+                    intake.machine.cluster_changed();
+                }
+                deliver(&mut intake.machine, response);
+            });
         }));
+    }
+
+    /// Returns whether the client has moved to another cluster since the previous call.
+    fn follow_failover(&mut self) -> bool {
+        let has_moved = self.stay.as_ref().is_some_and(Stay::has_ended);
+        if has_moved {
+            self.stay = self.link_options.cluster_check().map(ClusterCheck::stay);
+        }
+        has_moved
     }
 }
 

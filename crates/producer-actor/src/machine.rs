@@ -266,6 +266,14 @@ impl ProducerMachine {
         }
     }
 
+    /// Gives up what the former cluster has assigned, after a failover.
+    pub(crate) fn cluster_changed(&mut self) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.cluster_changed(&mut self.writer);
+        }
+        self.writer.cluster_changed();
+    }
+
     pub(crate) fn coordinator_responded(&mut self, response: Wire<Response>) {
         if let Some(transactions) = &mut self.transactions {
             transactions.responded(&mut self.writer, response);

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::connect::{Connect, ConnectFuture};
-use consumer_app::{Error, PartitionError};
-use test_broker::TestBroker;
+use consumer_app::producer::Output;
+use consumer_app::{Error, GroupError, PartitionError};
+use test_broker::{ApiKey, Builder, Fault, TestBroker};
 use tokio::time::sleep;
 
 use super::topic_ids::drain;
@@ -20,8 +21,12 @@ struct Failover([Pipe; 2]);
 impl Failover {
     /// Both clusters have the same 10 records, under different cluster and topic ids.
     fn start() -> (TestBroker, TestBroker, Arc<Self>) {
+        Self::of(TestBroker::builder)
+    }
+
+    fn of(builder: impl Fn() -> Builder) -> (TestBroker, TestBroker, Arc<Self>) {
         let clusters = [1, 2].map(|seed| {
-            let builder = TestBroker::builder().seed(seed).topic("t", 1);
+            let builder = builder().seed(seed).topic("t", 1);
             let cluster = builder.start_in_memory().unwrap();
             produce(&cluster, 0, 10);
             cluster
@@ -141,4 +146,58 @@ fn a_group_resumes_when_its_first_cluster_returns() {
         let delivered = drain(&mut consumer).await.0;
         assert!(delivered.ends_with(&Vec::from_iter(0..15)), "{delivered:?}");
     });
+}
+
+#[test]
+fn a_producer_does_not_use_its_id_in_the_standby() {
+    run(async {
+        let (primary, standby, failover) = Failover::start();
+        let moving = builder(&primary).connector(failover);
+        let moving = moving.spawn_producer_local().unwrap();
+        // Each cluster gives its first producer the same id.
+        let local = builder(&standby).spawn_producer_local().unwrap();
+        moving.send(Output::to("t")).await.unwrap();
+        for _ in 0..3 {
+            local.send(Output::to("t")).await.unwrap();
+        }
+
+        primary.kill_node(1).await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+
+        for producer in [&moving, &local, &moving, &moving, &local] {
+            producer.send(Output::to("t")).await.unwrap();
+        }
+        assert_eq!(standby.records("t").unwrap().len(), 18);
+    });
+}
+
+#[test]
+fn a_transaction_that_is_open_at_a_failover_leaves_no_record_in_the_standby() {
+    // Before Kafka 3.6, a leader does not verify that a batch belongs to an open transaction.
+    for (version, verifies) in [(2, true), (1, true), (1, false)] {
+        run(async {
+            let (primary, standby, failover) = Failover::of(|| {
+                let builder = TestBroker::builder().topic("out", 1);
+                let builder = builder.transaction_version(version);
+                builder.transaction_partition_verification(verifies)
+            });
+            let builder = builder(&primary).set("transactional.id", "id");
+            let producer = builder.connector(failover).spawn_producer_local().unwrap();
+            let transfer = producer.begin().await.unwrap();
+            transfer.enqueue(Output::to("out")).await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+
+            primary.kill_node(1).await.unwrap();
+            transfer.enqueue(Output::to("out")).await.unwrap();
+            transfer.commit().await.unwrap_err();
+
+            let next = producer.begin().await.unwrap();
+            next.enqueue(Output::to("out").value("next")).await.unwrap();
+            next.commit().await.unwrap();
+            // The markers follow the commit's response.
+            sleep(Duration::from_secs(1)).await;
+            let records = standby.records("out").unwrap();
+            assert_eq!(records.len(), 1, "version {version}, verifies: {verifies}");
+        });
+    }
 }

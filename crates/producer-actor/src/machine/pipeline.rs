@@ -195,6 +195,17 @@ impl Pipeline {
         self.numbering
     }
 
+    pub(super) fn forget_numbering(&mut self) {
+        self.numbering = Numbering::default();
+    }
+
+    /// Whether the batches have sequence numbers from before
+    /// [`forget_numbering`](Self::forget_numbering).
+    pub(super) fn has_forgotten_numbers(&self) -> bool {
+        let is_numbered = self.first().is_some_and(|first| first.sequence.is_some());
+        is_numbered && self.numbering.counter == Counter::Unused
+    }
+
     pub(super) fn memory(&self) -> usize {
         self.memory + self.substitutes.as_deref().map_or(0, Substitutes::memory)
     }

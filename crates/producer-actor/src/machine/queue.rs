@@ -361,6 +361,14 @@ impl Queues {
         (Some(partition) == destination.partition).then_some(set)
     }
 
+    /// Makes each partition start again at number 0, with the next producer id.
+    pub(super) fn forget_numberings(&mut self) {
+        self.numberings.clear();
+        for (_, queue) in &mut self.all {
+            queue.pipeline.forget_numbering();
+        }
+    }
+
     /// Visits every queue, and drops those that are empty afterwards.
     pub(super) fn tidy(&mut self, mut visit: impl FnMut(&mut Queue)) {
         self.topics.retain(|_, topic| {

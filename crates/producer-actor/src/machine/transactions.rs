@@ -284,6 +284,17 @@ impl Transactions {
         }
     }
 
+    /// Fails the running transaction, whose earlier records the new cluster lacks. The next one
+    /// needs a session there.
+    pub(super) fn cluster_changed(&mut self, writer: &mut Writer) {
+        self.needs_init = true;
+        // After `Flush`, no record is left to send, and the response to EndTxn decides.
+        if (Step::Route..=Step::Flush).contains(&self.step) {
+            let error = failure::transient(ApiKey::Produce, ErrorCode::UNKNOWN_PRODUCER_ID);
+            self.fail(writer, error);
+        }
+    }
+
     /// Fails the selected calls among those that have not begun.
     fn dismiss(
         &mut self,

@@ -71,7 +71,7 @@ pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     )
 }
 
-const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
+pub(super) const fn transient(api: ApiKey, code: ErrorCode) -> TransactionError {
     TransactionError::Aborted(AbortCause::Transient(TransientCause::Rejected {
         api,
         code,

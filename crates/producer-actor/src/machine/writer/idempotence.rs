@@ -120,6 +120,26 @@ impl Writer {
         }
     }
 
+    /// Gives up the producer id after a failover. In the new cluster it may be another producer's,
+    /// whose sequence numbers would make this one's batches look like duplicates.
+    pub(in crate::machine) fn cluster_changed(&mut self) {
+        match &mut self.identity.mode {
+            Mode::Plain => return,
+            Mode::Idempotent(assigned) => *assigned = None,
+            Mode::Transactional(_) => {}
+        }
+        self.queues.forget_numberings();
+        // A pipeline in flight is released when its round has failed.
+        let is_in_doubt =
+            |queue: &Queue| !queue.pipeline.is_empty() && !queue.pipeline.is_in_flight();
+        for id in self.queues.select(is_in_doubt) {
+            let topic = &self.queues[id].destination.topic;
+            let reason = Some("the producer has moved to another cluster");
+            let error = ProduceError::from_code(topic, ErrorCode::UNKNOWN_PRODUCER_ID, reason);
+            self.release_pipeline(id, &error);
+        }
+    }
+
     /// Adds the remedy to an error with which a broker rejects any batch that has a producer id.
     pub(super) fn explain_rejection(&self, error: &mut ProduceError) {
         let ProduceError::Rejected { code, reason, .. } = error else {

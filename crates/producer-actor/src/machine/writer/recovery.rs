@@ -56,7 +56,10 @@ impl Writer {
         let Some(first) = self.queues[id].pipeline.first() else {
             return;
         };
-        let remedy = if self.queues[id].pipeline.substitute().is_some()
+        let remedy = if self.queues[id].pipeline.has_forgotten_numbers() {
+            // The batches were numbered for the cluster that the producer has left.
+            Remedy::RenewEpoch
+        } else if self.queues[id].pipeline.substitute().is_some()
             && let Some(remedy) = remedy_for_substitute(&rejection.error)
         {
             remedy
