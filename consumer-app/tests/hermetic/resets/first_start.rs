@@ -267,3 +267,17 @@ fn with_manual_commits_only_a_partition_that_the_member_saw_appear_is_read_from_
         assert_eq!(delivered(&mut consumer).await, [(2, 0)]);
     });
 }
+
+#[test]
+fn a_topic_that_is_created_after_the_subscription_is_read_from_its_start() {
+    for builder in [manual, automatic] {
+        each(async |protocol| {
+            let broker = TestBroker::builder().start_in_memory().unwrap();
+            let mut consumer = subscribed(builder(&broker, protocol)).await;
+            assert_eq!(delivered(&mut consumer).await, []);
+            broker.create_topic("t", 1).unwrap();
+            produce(&broker, 0, 2);
+            assert_eq!(delivered(&mut consumer).await, [(0, 0), (0, 1)]);
+        });
+    }
+}

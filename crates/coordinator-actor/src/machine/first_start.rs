@@ -8,7 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use kafka_types::{ClusterSnapshot, Topic, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
+use uuid::Uuid;
 
 use crate::model::Fetched;
 
@@ -18,11 +19,22 @@ const MAX_IMPLIED_PARTITIONS: i32 = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct SeenTopics {
-    /// Each topic's id and partition count when this member first looked up one of its offsets.
-    first_seen: BTreeMap<Arc<str>, (Arc<Topic>, usize)>,
+    /// Each topic's id and partition count when this member first looked up one of its offsets, or
+    /// found it missing.
+    first_seen: BTreeMap<Arc<str>, (Uuid, usize)>,
 }
 
 impl SeenTopics {
+    /// Remembers the topics that do not exist yet. All their records will be newer than this member.
+    pub(super) fn note_missing(&mut self, cluster: &ClusterSnapshot) {
+        for (name, error) in &cluster.missing {
+            if *error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
+                let entry = self.first_seen.entry(Arc::clone(name));
+                entry.or_insert((Uuid::nil(), 0));
+            }
+        }
+    }
+
     /// Remembers the partition's topic, and returns whether the partition was created after the
     /// topic was first seen.
     pub(super) fn observe(&mut self, name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
@@ -30,9 +42,8 @@ impl SeenTopics {
             return false;
         };
         let entry = self.first_seen.entry(name.shared_topic());
-        let (topic, count) =
-            entry.or_insert_with(|| (Arc::clone(&now.topic), now.partitions.len()));
-        let is_recreated = topic.id != now.topic.id && !topic.id.is_nil() && !now.topic.id.is_nil();
+        let (id, count) = entry.or_insert((now.topic.id, now.partitions.len()));
+        let is_recreated = *id != now.topic.id && !id.is_nil() && !now.topic.id.is_nil();
         is_recreated || usize::try_from(name.partition()).is_ok_and(|index| index >= *count)
     }
 }

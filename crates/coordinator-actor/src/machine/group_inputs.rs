@@ -41,6 +41,7 @@ impl CoordinatorMachine {
             if is_failover {
                 parts.apply_error(ErrorCode::UNKNOWN_MEMBER_ID, None, context);
             }
+            parts.committed.cluster_changed(context);
             parts.member.cluster_changed(context);
         });
         self.report_rejected_topics(effects);

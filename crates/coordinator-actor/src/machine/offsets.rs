@@ -251,6 +251,12 @@ impl CommittedOffsets {
         }
     }
 
+    pub(super) fn cluster_changed(&mut self, context: &Context<'_>) {
+        if context.config.first_start != FirstStart::Fixed {
+            self.seen.note_missing(context.cluster);
+        }
+    }
+
     pub(super) fn expire(&mut self, last: Option<&WireError>, context: &mut Context<'_>) {
         for call in self
             .calls
