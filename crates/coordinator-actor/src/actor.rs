@@ -15,13 +15,13 @@ use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, AsyncContext, Context, Recipient, SpawnHandle};
 use actor_kit::now;
 use actor_kit::{Alarm, Vital};
-use buffer_actor::messages::{Assign, CommittedFound, MetadataStale, ReportError, WakeReader};
+use buffer_actor::messages::{Assign, CommittedFound, ReportError, WakeReader};
 use buffer_actor::{PartitionError, SharedState, Start};
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 pub use kafka_wire::control::LinkOptions;
 use kafka_wire::control::{Link, Pool};
-use metadata_actor::messages::WatchTopics;
+use metadata_actor::messages::{LeaderUnknown, WatchTopics};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
@@ -75,7 +75,7 @@ pub struct CoordinatorActor {
     neighbours: Neighbours,
     shared: SharedState,
     poll_clock: PollClock,
-    metadata_stale: Option<Recipient<MetadataStale>>,
+    metadata_stale: Option<Recipient<LeaderUnknown>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
     /// The pool for a second connection to the coordinator, which carries heartbeats and commits
@@ -183,9 +183,9 @@ impl CoordinatorActor {
     }
 
     /// Makes the actor request a refresh from the metadata actor when a topic may have been deleted
-    /// or recreated.
+    /// or recreated, or the client has moved to another cluster.
     #[must_use]
-    pub fn reporting_stale_metadata(mut self, metadata: Recipient<MetadataStale>) -> Self {
+    pub fn reporting_stale_metadata(mut self, metadata: Recipient<LeaderUnknown>) -> Self {
         self.metadata_stale = Some(metadata);
         self
     }
@@ -293,9 +293,8 @@ impl CoordinatorActor {
                 self.machine.is_subscribed() || self.closing.is_some(),
             ),
             Effect::RefreshMetadata(partition) => {
-                if let Some(metadata) = &self.metadata_stale {
-                    metadata.do_send(MetadataStale(partition, None));
-                }
+                debug!(%partition, "metadata may be out of date");
+                self.refresh_metadata();
             }
             Effect::Committed(call, outcome) => self.end_commit(call, outcome),
             Effect::Fetched(call, result) => {
@@ -328,6 +327,12 @@ impl CoordinatorActor {
             Effect::Recovered => self.neighbours.lasting.set(None),
             Effect::Closed => self.closing = None,
             Effect::Log(note) => self.log(note),
+        }
+    }
+
+    fn refresh_metadata(&self) {
+        if let Some(metadata) = &self.metadata_stale {
+            metadata.do_send(LeaderUnknown);
         }
     }
 
@@ -399,7 +404,12 @@ impl CoordinatorActor {
             Connection::Main => Arc::clone(&self.turnstile),
             Connection::Spare => Arc::default(),
         };
-        let sending = call(link, turnstile, request, limit, config);
+        let meant_for = self.machine.cluster_id().filter(|_| !finds).cloned();
+        let sending = async move {
+            link.client().await?;
+            check_cluster(link.peer(), meant_for, &options)?;
+            call(link, turnstile, request, limit, config).await
+        };
         let handle = ctx.spawn(wrap_future::<_, Self>(sending).map(
             move |result: Result<(Response, IdSupport), WireError>, actor, ctx| {
                 if !finds && let Ok((_, support)) = &result {
@@ -413,7 +423,12 @@ impl CoordinatorActor {
                 match &response {
                     Ok(Response::OffsetFetch(Ok(fetched))) => actor.holdings.found(fetched, now()),
                     Ok(_) => {}
-                    Err(error) => debug!(%error, "coordinator request failed"),
+                    Err(error) => {
+                        debug!(%error, "coordinator request failed");
+                        if error.is_misrouted() {
+                            actor.refresh_metadata();
+                        }
+                    }
                 }
                 actor.run(ctx, |machine, now, effects| {
                     machine.handle_response(now, id, response, effects);
@@ -443,6 +458,24 @@ impl CoordinatorActor {
     fn next_call(&mut self) -> CallId {
         self.calls += 1;
         CallId(self.calls)
+    }
+}
+
+/// Fails if the client has left the cluster that a request is `meant_for`. A connection can follow a
+/// failover before the metadata shows it, and offsets mean nothing in another cluster.
+fn check_cluster(
+    peer: &Peer,
+    meant_for: Option<Arc<str>>,
+    options: &LinkOptions,
+) -> Result<(), WireError> {
+    let current = options.cluster_check().and_then(|check| check.id());
+    match (meant_for, current) {
+        (Some(expected), Some(found)) if expected != found => Err(WireError::OtherCluster {
+            peer: peer.clone(),
+            expected,
+            found: Some(found),
+        }),
+        _ => Ok(()),
     }
 }
 

@@ -144,7 +144,11 @@ pub(super) fn view(
         RequestedTopics::Ids(_) | RequestedTopics::All => topics,
     };
     Ok(MetadataView {
-        cluster_id: response.cluster_id.as_deref().map(Arc::from),
+        cluster_id: response
+            .cluster_id
+            .as_deref()
+            .filter(|id| !id.is_empty())
+            .map(Arc::from),
         brokers,
         racks,
         topics,

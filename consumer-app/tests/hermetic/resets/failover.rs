@@ -149,6 +149,42 @@ fn a_group_resumes_when_its_first_cluster_returns() {
 }
 
 #[test]
+fn a_commit_that_waits_for_the_coordinator_does_not_reach_the_standby() {
+    for outage in 0..8 {
+        run(async {
+            // Up to Kafka 4.1, a commit names its topic, so the standby would accept it.
+            let by_name = || TestBroker::builder().api_versions(ApiKey::OffsetCommit, 2..=9);
+            let (primary, standby, failover) = Failover::of(by_name);
+            standby.set_committed("g", "t", 0, 4).unwrap();
+            standby.kill_node(1).await.unwrap();
+            // The coordinator is found before the topic's metadata has arrived.
+            let slow = Fault::delay(Duration::from_secs(5)).on(ApiKey::Metadata);
+            standby.inject(slow.topic("t").times(1));
+            let builder = builder(&primary).group_id("g").connector(failover);
+            let mut consumer = builder.spawn_local().unwrap();
+            consumer.assign([tp(0)]).await.unwrap();
+            read(&mut consumer, 10).await;
+
+            primary.kill_node(1).await.unwrap();
+            let (result, ()) = tokio::join!(consumer.commit_offsets([(tp(0), 10)]), async {
+                sleep(Duration::from_millis(1300) * outage).await;
+                standby.restart_node(1).await.unwrap();
+            });
+
+            let Err(Error::Group(error)) = result else {
+                panic!("{outage}: {result:?}");
+            };
+            assert!(
+                matches!(*error, GroupError::TopicRecreated { .. }),
+                "{error}"
+            );
+            assert_eq!(committed(&standby, 0), Some(4), "{outage}");
+            assert_eq!(drain(&mut consumer).await.0, Vec::from_iter(4..10));
+        });
+    }
+}
+
+#[test]
 fn a_producer_does_not_use_its_id_in_the_standby() {
     run(async {
         let (primary, standby, failover) = Failover::start();

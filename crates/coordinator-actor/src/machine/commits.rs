@@ -6,8 +6,8 @@
 //! Partitions succeed and fail independently, and a commit ends when all its partitions have a
 //! result. Offsets that do not fit within the request size limit go into the following requests.
 //!
-//! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects
-//! are OffsetCommit requests, acknowledged offsets, metadata refreshes, and one [`EndedCommit`] per
+//! The inputs are `insert`, `handle_response`, `cancel_partitions` and the `drop_` methods. The
+//! effects are OffsetCommit requests, acknowledged offsets, metadata refreshes, and one [`EndedCommit`] per
 //! commit that `prune` has not removed. The caller must call `expire` and `act` after each input
 //! and at the time that `due` returns.
 
@@ -354,6 +354,19 @@ impl Commits {
         self.cancel_in_flight(error);
         self.fail_queued(None, error, ended);
         self.queued.unchecked = None;
+    }
+
+    /// Fails all pending offsets after a failover, because they belong to the former cluster's
+    /// topics.
+    pub(super) fn drop_all(&mut self, ended: &mut Vec<EndedCommit>, context: &Context<'_>) {
+        let error = |name: &TopicPartition, _: &BoundOffset| {
+            Some(GroupError::TopicRecreated {
+                group: context.group(),
+                partition: name.clone(),
+            })
+        };
+        self.cancel_in_flight(error);
+        self.fail_queued(None, error, ended);
     }
 
     /// Fails the queued offsets of partitions that were lost with their deleted topic. A position

@@ -13,6 +13,11 @@ use crate::error::GroupError;
 use crate::model::{Effect, EventId, JobId, LeaveOption, Subscription};
 
 impl CoordinatorMachine {
+    /// The cluster that the member's state and offsets are about.
+    pub(crate) fn cluster_id(&self) -> Option<&Arc<str>> {
+        self.cluster.cluster_id.as_ref()
+    }
+
     /// Applies a new metadata snapshot.
     pub(crate) fn cluster_changed(
         &mut self,
@@ -39,6 +44,7 @@ impl CoordinatorMachine {
             // The new cluster does not know this member. If it waited for a heartbeat to show that,
             // it would deliver records meanwhile, and again after it has rejoined.
             if is_failover {
+                parts.commits.drop_all(parts.ended, context);
                 parts.apply_error(ErrorCode::UNKNOWN_MEMBER_ID, None, context);
             }
             parts.committed.cluster_changed(context);
