@@ -87,6 +87,8 @@ impl Partition {
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     inputs: Option<Arc<Inputs>>,
+    /// The id of the cluster that the topics and ends are from.
+    cluster: Option<Arc<str>>,
     /// The topics of the start; `None` until they are known. A pattern's later topics have no
     /// records from before the start.
     topics: Option<BTreeMap<Arc<str>, Topic>>,
@@ -115,6 +117,23 @@ impl Backlog {
                 ..Self::default()
             };
         }
+    }
+
+    /// Starts again after a failover, and returns whether it has. The new cluster's topics have
+    /// other ids, and would otherwise count as recreated and so as finished.
+    pub(crate) fn follow_cluster(&mut self, id: Option<&Arc<str>>) -> bool {
+        let Some(id) = id else {
+            return false;
+        };
+        let has_moved = self.cluster.as_ref().is_some_and(|former| former != id);
+        if has_moved {
+            *self = Self {
+                inputs: self.inputs.take(),
+                ..Self::default()
+            };
+        }
+        self.cluster = Some(Arc::clone(id));
+        has_moved
     }
 
     pub(crate) fn follows(&self, inputs: &Arc<Inputs>) -> bool {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use actor_kit::Inspect;
 use coordinator_actor::Subscription;
-use kafka_types::{ErrorCode, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 use metadata_actor::messages::LeaderUnknown;
 use metadata_actor::{MetadataReport, OffsetSpec};
 use regex::Regex;
@@ -75,6 +75,9 @@ impl<'a> Survey<'a> {
             return Ok(());
         }
         let committed = self.consumer.committed(&others()).await;
+        if self.same_cluster().await?.is_none() {
+            return Ok(());
+        }
         for (name, next) in committed.iter().flatten() {
             let offset = next.as_ref().map(|next| next.offset);
             self.backlog.lock().found_commit(name, offset);
@@ -97,6 +100,17 @@ impl<'a> Survey<'a> {
         committed.map(drop)
     }
 
+    /// The cached metadata; `None` if a failover has made the backlog start again. It must be called
+    /// between a response and its use, because offsets of two clusters cannot be compared.
+    async fn same_cluster(&self) -> Result<Option<Arc<ClusterSnapshot>>> {
+        let ports = &self.consumer.ports;
+        let report = ports.metadata.send(Inspect::<MetadataReport>::default());
+        let cluster = report.await.map_err(|_| ports.status.gone())?.cluster;
+        let id = cluster.cluster_id.as_ref();
+        let has_moved = self.backlog.lock().follow_cluster(id);
+        Ok((!has_moved).then_some(cluster))
+    }
+
     /// Checks whether a lookup has failed because its topic was deleted.
     async fn check_deletion(&self, inputs: &Arc<Inputs>, failure: &Error) {
         if let Error::OffsetsUnknown { partitions, error } = failure
@@ -114,13 +128,15 @@ impl<'a> Survey<'a> {
         inputs: &Arc<Inputs>,
         unknown: Option<&[TopicPartition]>,
     ) -> Result<()> {
-        let ports = &self.consumer.ports;
         let listed = match (&inputs.subscription, unknown) {
             (Subscription::Pattern(pattern), Some(_)) => Some(self.matching(pattern).await?),
             _ => None,
         };
-        let report = ports.metadata.send(Inspect::<MetadataReport>::default());
-        let cluster = report.await.map_err(|_| ports.status.gone())?.cluster;
+        // After a failover, a listing may be missing or from the former cluster. The next round
+        // requests one.
+        let Some(cluster) = self.same_cluster().await? else {
+            return Ok(());
+        };
         let mut outlines = listed.clone().unwrap_or_default();
         for name in &inputs.named {
             if let Some(known) = cluster.topics.get(name) {
@@ -169,7 +185,7 @@ impl<'a> Survey<'a> {
     async fn look_up(&self, mut wanted: Vec<TopicPartition>, spec: OffsetSpec) -> Result<()> {
         while !wanted.is_empty() {
             let found = self.consumer.available_offsets(&wanted, spec).await?;
-            if found.is_empty() {
+            if found.is_empty() || self.same_cluster().await?.is_none() {
                 break;
             }
             wanted.retain(|name| !found.contains_key(name));

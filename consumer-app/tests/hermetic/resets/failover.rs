@@ -185,6 +185,30 @@ fn a_commit_that_waits_for_the_coordinator_does_not_reach_the_standby() {
 }
 
 #[test]
+fn a_jobs_idle_member_waits_for_the_others_in_the_standby() {
+    each(|protocol| async move {
+        let (primary, standby, failover) = Failover::start();
+        let member = async || {
+            let builder =
+                automatic(&primary, protocol).connector(Arc::<Failover>::clone(&failover));
+            let job = builder.processor(["t"]).until_end().run(|_| async {
+                sleep(Duration::from_secs(20)).await;
+                std::io::Result::Ok(())
+            });
+            job.await.unwrap();
+            committed(&standby, 0)
+        };
+
+        let (first, second, ()) = tokio::join!(member(), member(), async {
+            sleep(Duration::from_secs(25)).await;
+            primary.kill_node(1).await.unwrap();
+        });
+
+        assert_eq!([first, second], [Some(10); 2]);
+    });
+}
+
+#[test]
 fn a_producer_does_not_use_its_id_in_the_standby() {
     run(async {
         let (primary, standby, failover) = Failover::start();
