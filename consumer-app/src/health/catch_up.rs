@@ -5,6 +5,7 @@
 //! at its current end.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use buffer_actor::{BufferReport, ReadLimit};
@@ -24,6 +25,8 @@ pub(super) struct CatchUp {
     /// Each partition's end at the first check that knew it. A busy partition is rarely at its
     /// current end when a probe arrives.
     targets: BTreeMap<TopicPartition, i64>,
+    /// The id of the cluster that the targets are from.
+    cluster: Option<Arc<str>>,
     stage: Stage,
 }
 
@@ -84,6 +87,12 @@ impl CatchUp {
         }
         if !progress.is_empty() {
             self.stage = Stage::Waiting;
+        }
+        // An offset means nothing in another cluster.
+        let cluster = &reports.metadata.cluster.cluster_id;
+        if self.cluster != *cluster {
+            self.cluster.clone_from(cluster);
+            self.targets.clear();
         }
         let previous = std::mem::take(&mut self.targets);
         let mut behind = 0;

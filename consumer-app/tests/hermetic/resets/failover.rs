@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::connect::{Connect, ConnectFuture};
+use consumer_app::health::HealthStatus;
 use consumer_app::producer::Output;
 use consumer_app::{Error, GroupError, PartitionError};
 use test_broker::{ApiKey, Builder, Fault, TestBroker};
@@ -260,4 +261,26 @@ fn a_transaction_that_is_open_at_a_failover_leaves_no_record_in_the_standby() {
             assert_eq!(records.len(), 1, "version {version}, verifies: {verifies}");
         });
     }
+}
+
+#[test]
+fn readiness_waits_for_the_standbys_backlog() {
+    run(async {
+        let (primary, standby, failover) = Failover::start();
+        produce(&standby, 0, 20);
+        let builder = builder(&primary).ready_when_caught_up(true);
+        let builder = builder.set("max.poll.records", "1").connector(failover);
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        read(&mut consumer, 1).await;
+        assert_eq!(consumer.health().await.status, HealthStatus::NotReady);
+
+        primary.kill_node(1).await.unwrap();
+        sleep(Duration::from_secs(10)).await;
+
+        read(&mut consumer, 25).await;
+        assert_eq!(consumer.health().await.status, HealthStatus::NotReady);
+        drain(&mut consumer).await;
+        assert_eq!(consumer.health().await.status, HealthStatus::Healthy);
+    });
 }
