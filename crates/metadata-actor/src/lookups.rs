@@ -246,6 +246,20 @@ impl OffsetLookups {
         }
     }
 
+    /// Makes each position that waits for the end of a missing topic take its start. The end was 0
+    /// when it was requested, and will have passed the first records when a leader responds.
+    pub(super) fn start_missing_topics_at_oldest(&mut self, is_missing: impl Fn(&str) -> bool) {
+        for key in &self.leaderless {
+            let (LookupKey::Position(_), Some(pending)) = (key, self.pending.get_mut(key)) else {
+                continue;
+            };
+            let PartitionLookup { name, wanted, .. } = &mut pending.requested;
+            if is_missing(name.topic()) && *wanted == WantedOffset::Offset(OffsetSpec::Latest) {
+                *wanted = WantedOffset::Offset(OffsetSpec::Earliest);
+            }
+        }
+    }
+
     /// Makes the next dispatch look again for the leader of each unsent lookup, because the
     /// snapshot has changed.
     pub(super) fn reroute(&mut self) {

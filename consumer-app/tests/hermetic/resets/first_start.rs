@@ -7,7 +7,7 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::Instant;
 
 use crate::group::support::{Protocol, automatic, committed, each, manual};
-use crate::support::{broker_with, produce};
+use crate::support::{broker_with, builder, produce, run, tp};
 
 async fn subscribed(builder: ConsumerBuilder) -> Consumer {
     let builder = builder
@@ -57,7 +57,7 @@ fn a_member_that_gets_only_the_added_partition_reads_it_from_the_start() {
         broker.set_committed("g", "t", 0, 5).unwrap();
         let mut consumer = member(&broker, protocol).await;
         consumer.unsubscribe().await.unwrap();
-        consumer.assign([crate::support::tp(1)]).await.unwrap();
+        consumer.assign([tp(1)]).await.unwrap();
         assert_eq!(delivered(&mut consumer).await, [(1, 0), (1, 1)]);
     });
 }
@@ -280,4 +280,18 @@ fn a_topic_that_is_created_after_the_subscription_is_read_from_its_start() {
             assert_eq!(delivered(&mut consumer).await, [(0, 0), (0, 1)]);
         });
     }
+}
+
+#[test]
+fn a_topic_that_is_created_after_its_manual_assignment_is_read_from_its_start() {
+    run(async {
+        let broker = TestBroker::builder().start_in_memory().unwrap();
+        let builder = builder(&broker).set("auto.offset.reset", "latest");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        consumer.poll(Duration::from_secs(60)).await.unwrap_err();
+        broker.create_topic("t", 1).unwrap();
+        produce(&broker, 0, 2);
+        assert_eq!(delivered(&mut consumer).await, [(0, 0), (0, 1)]);
+    });
 }

@@ -138,6 +138,10 @@ impl MetadataMachine {
                 effects.push(Effect::Missing(Arc::clone(name), error));
             }
         }
+        self.lookups.start_missing_topics_at_oldest(|topic| {
+            let is_unknown = errors.get(topic) == Some(&ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+            is_unknown && !next.topics.contains_key(topic)
+        });
         self.publish(next, effects);
         let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
         // A request by topic id covers only the ids of a KIP-848 assignment. The remaining steps
