@@ -32,8 +32,8 @@ use super::machine::{Effect, MetadataConfig, MetadataMachine};
 use super::partition_counts::PartitionsUnknown;
 use super::queries::{Listed, OffsetsUnknown, QueryId};
 use crate::messages::{
-    FetchStalled, LeaderUnknown, LeadersTold, NodeReached, RefreshMetadata, SnapshotChanged,
-    WatchTopics,
+    FetchStalled, LeaderFailed, LeaderUnknown, LeadersTold, NodeReached, RefreshMetadata,
+    SnapshotChanged, WatchTopics,
 };
 
 /// The tracing target of this actor's logs. It begins with `consumer_app`, so that a log filter on
@@ -370,6 +370,16 @@ impl Handler<RefreshMetadata> for MetadataActor {
     fn handle(&mut self, message: RefreshMetadata, ctx: &mut Context<Self>) {
         self.run(ctx, |machine, now, effects| {
             machine.stale_at(now, message.node, effects);
+        });
+    }
+}
+
+impl Handler<LeaderFailed> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, LeaderFailed(node): LeaderFailed, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.failed_at(now, node, effects);
         });
     }
 }

@@ -158,8 +158,9 @@ pub(super) struct MetadataMachine {
     partition_counts: PartitionCounts,
     /// The assigned partitions that are missing from metadata or have no leader.
     unavailable: UnavailablePartitions,
-    /// The brokers at which a request for a partition has failed since the last Metadata response.
-    /// The next response replaces them as leaders, whatever its leader epochs are.
+    /// The brokers that have rejected a request for a partition since the last Metadata response.
+    /// The next response replaces them as leaders, whatever its leader epochs are. A lost connection
+    /// does not count: a deposed leader could then take its place, and reset a valid position.
     failed_leaders: BTreeSet<NodeId>,
     topic_ids: TopicIdHistory,
     watch: GroupTopics,
@@ -360,13 +361,19 @@ impl MetadataMachine {
         self.stale(now, effects);
     }
 
-    /// Like [`rejected_by`](Self::rejected_by), but the Metadata request goes to the broker `node`
-    /// only after all others have failed, because `node` may be down.
+    /// Like [`stale`](Self::stale), but the Metadata request goes to the broker `node` only after
+    /// all others have failed, because `node` may be down.
     pub(super) fn stale_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
         if let Some(address) = self.snapshot.brokers.get(&node) {
             self.refresh.suspect(address.clone());
         }
-        self.rejected_by(now, node, effects);
+        self.stale(now, effects);
+    }
+
+    /// Combines [`stale_at`](Self::stale_at) and [`rejected_by`](Self::rejected_by).
+    pub(super) fn failed_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
+        self.failed_leaders.insert(node);
+        self.stale_at(now, node, effects);
     }
 
     /// Starts the application's request for the partition count of a topic.

@@ -61,6 +61,12 @@ pub struct RefreshMetadata {
     pub node: NodeId,
 }
 
+/// The share actor sends this after a request has failed at a leader. The refresh tries the other
+/// brokers first, and its response replaces that leader whatever its epoch is.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub struct LeaderFailed(pub NodeId);
+
 /// A session actor sends this when a Fetch response has leader errors for partitions and names
 /// their new leaders (KIP-951).
 #[doc(alias = "NewLeaders")]

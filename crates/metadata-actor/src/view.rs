@@ -43,7 +43,7 @@ pub(crate) struct PartitionView {
 }
 
 /// Merges a topic into its cached entry. A lower leader epoch comes from a lagging broker
-/// (KIP-320), and is ignored while the cached leader `is_working`. After a failure, the cached epoch
+/// (KIP-320), and is ignored while the cached leader `is_working`. After a rejection, the cached epoch
 /// proves nothing: it may be that of an earlier topic of this name, or of a cluster that has since
 /// been restored from a backup.
 pub(super) fn merge_topic(

@@ -22,7 +22,7 @@ use kafka_wire::WireError;
 use kafka_wire::control::{Link, LinkOptions, Pool};
 use kafka_wire::share::ShareRequest;
 use metadata_actor::MetadataActor;
-use metadata_actor::messages::{LeaderUnknown, RefreshMetadata, SnapshotChanged};
+use metadata_actor::messages::{LeaderFailed, LeaderUnknown, SnapshotChanged};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tracing::{debug, info, warn};
 
@@ -159,7 +159,7 @@ impl ShareActor {
                 }
             }
             Effect::Watch(topics) => self.metadata.do_send(topics),
-            Effect::RefreshMetadata(Some(node)) => self.metadata.do_send(RefreshMetadata { node }),
+            Effect::RefreshMetadata(Some(node)) => self.metadata.do_send(LeaderFailed(node)),
             Effect::RefreshMetadata(None) => self.metadata.do_send(LeaderUnknown),
             Effect::Assigned(partitions) => {
                 info!(target: LOG, group, partitions = partitions.len(), "share group assignment changed");

@@ -1,9 +1,10 @@
 //! The consumer has cached a leader epoch that is higher than the partition's real one.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use consumer_app::Consumer;
-use consumer_app::connect::{Connect, ConnectFuture};
+use consumer_app::connect::{Connect, ConnectFuture, Stream};
 use consumer_app::testing::Pipe;
 use tokio::time::sleep;
 
@@ -54,7 +55,7 @@ fn a_recreated_topic_without_an_id_is_read_from_its_start() {
 }
 
 #[test]
-fn a_recreated_topic_without_an_id_is_read_although_its_former_leader_is_silent() {
+fn a_recreated_topic_without_an_id_is_read_although_its_former_leader_has_left() {
     run(async {
         let broker = without_topic_ids();
         elect_repeatedly(&broker, 3);
@@ -63,6 +64,7 @@ fn a_recreated_topic_without_an_id_is_read_although_its_former_leader_is_silent(
         read(&mut consumer, 100).await;
         broker.freeze_node(3).unwrap();
         broker.recreate_topic("t").unwrap();
+        broker.kill_node(3).await.unwrap();
         broker.move_leader("t", 0, 1).unwrap();
         produce(&broker, 0, 20);
         assert_eq!(read(&mut consumer, 20).await, Vec::from_iter(0..20));
@@ -159,5 +161,59 @@ fn a_share_consumer_reads_a_cluster_that_is_restored_from_a_snapshot() {
         assert!(consumer.poll(30 * SECOND).await.unwrap().is_empty());
         produce(&restored, 0, 1);
         assert_eq!(consumer.poll(30 * SECOND).await.unwrap().len(), 1);
+    });
+}
+
+/// Leads node 1 to a copy of the cluster in which it is still the leader.
+struct Deposed {
+    cluster: TestBroker,
+    copy: TestBroker,
+    is_leader_reachable: AtomicBool,
+}
+
+impl Connect for Deposed {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            let stream = match self.cluster.node_at(host, port).unwrap() {
+                1 => self.copy.connect(1),
+                2 if !self.is_leader_reachable.load(Ordering::Relaxed) => {
+                    return Err(std::io::ErrorKind::ConnectionRefused.into());
+                }
+                node => self.cluster.connect(node),
+            };
+            Ok(Box::new(stream.map_err(std::io::Error::other)?) as Stream)
+        })
+    }
+}
+
+#[test]
+fn a_deposed_leader_does_not_replace_one_that_is_only_unreachable() {
+    run(async {
+        let [cluster, copy] = [(); 2].map(|()| replicated().start_in_memory().unwrap());
+        copy.move_leader("t", 0, 1).unwrap();
+        produce(&copy, 0, 10);
+        elect_repeatedly(&cluster, 2);
+        produce(&cluster, 0, 20);
+        let deposed = Arc::new(Deposed {
+            cluster: cluster.clone(),
+            copy: copy.clone(),
+            is_leader_reachable: AtomicBool::new(true),
+        });
+        let servers = cluster.bootstrap_servers();
+        let builder = builder(&cluster).bootstrap_servers(servers.split(',').nth(1).unwrap());
+        let builder = builder.connector(Arc::<Deposed>::clone(&deposed));
+        let mut consumer = builder.spawn_local().unwrap();
+        // This position has no epoch by which it could be validated.
+        consumer.assign_at([(tp(0), 20)]).await.unwrap();
+        assert!(consumer.poll(SECOND).await.unwrap().is_empty());
+
+        deposed.is_leader_reachable.store(false, Ordering::Relaxed);
+        cluster.kill_node(3).await.unwrap();
+        cluster.kill_node(2).await.unwrap();
+        cluster.restart_node(2).await.unwrap();
+        assert!(consumer.poll(5 * SECOND).await.unwrap().is_empty());
+        assert!(!copy.requests_of(ApiKey::Metadata).is_empty());
+
+        assert!(copy.requests_of(ApiKey::Fetch).is_empty());
     });
 }

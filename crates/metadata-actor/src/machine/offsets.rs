@@ -88,7 +88,7 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Requests metadata after a lookup has failed at its leader.
+    /// Requests metadata after a leader has rejected a lookup.
     pub(super) fn doubt_leader(&mut self, requested: &PartitionLookup) {
         self.failed_leaders.extend(requested.leader);
         self.requests.want(TopicSelector::Names);
@@ -105,8 +105,8 @@ impl MetadataMachine {
         self.failed_lookups = self.failed_lookups.saturating_add(1);
         self.unusable(now, &error, self.failed_lookups, effects);
         let unknown_until = now + self.report_after();
+        self.requests.want(TopicSelector::Names);
         for requested in requested {
-            self.doubt_leader(requested);
             let failure = OffsetLookupFailure::Wire(error.clone());
             let is_current = self.lookups.retry(now, requested, failure.clone());
             if is_current && let LookupRequester::Query(query) = requested.requester {
