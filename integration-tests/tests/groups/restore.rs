@@ -7,8 +7,8 @@ use anyhow::{Result, ensure};
 use consumer_app::producer::Output;
 use consumer_app::{Consumer, ConsumerBuilder, TopicPartition};
 use integration_tests::kafka::{Cluster, ConsumeSpec, Isolation, Key, Offset, ProduceSpec};
-use integration_tests::member::{Client, Member};
 use integration_tests::pipeline::{DEAD_LETTERS, OUTPUTS};
+use integration_tests::{Client, Member};
 use tokio::time::sleep;
 
 use super::member::LIMIT;
@@ -42,7 +42,7 @@ async fn a_restore_includes_the_commits_behind_a_killed_members_transaction() ->
     let successor = successor.build_producer().await?;
 
     kill_inside_a_transaction(&kafka).await?;
-    let mut transaction = successor.begin().await?;
+    let transaction = successor.begin().await?;
     let last = Output::to(CHANGELOG).key("last").value("committed");
     transaction.enqueue(last).await?;
     transaction.commit().await?;
