@@ -225,24 +225,29 @@ fn a_bootstrap_server_cannot_introduce_its_cluster_while_a_later_one_has_the_old
 }
 
 #[test]
-fn one_of_several_bootstrap_servers_cannot_introduce_its_cluster_while_all_brokers_restart() {
-    with_each_kind_of_broker(async |clusters| {
-        let producer = clusters.builder().spawn_producer_local().unwrap();
-        producer.send(Output::to("t")).await.unwrap();
-        clusters.reuse_address(1).await;
-        for node in [2, 3] {
-            clusters.own.kill_node(node).await.unwrap();
-        }
-        let (sent, ()) = tokio::join!(producer.send(Output::to("t")), async {
-            sleep(20 * SECOND).await;
+fn one_reused_address_cannot_introduce_its_cluster_while_all_brokers_restart() {
+    for listed in 1..=3 {
+        with_each_kind_of_broker(async |clusters| {
+            let servers = clusters.own.bootstrap_servers();
+            let servers = Vec::from_iter(servers.split(',').take(listed)).join(",");
+            let builder = clusters.builder().bootstrap_servers(&servers);
+            let producer = builder.spawn_producer_local().unwrap();
+            producer.send(Output::to("t")).await.unwrap();
+            clusters.reuse_address(1).await;
             for node in [2, 3] {
-                clusters.own.restart_node(node).await.unwrap();
+                clusters.own.kill_node(node).await.unwrap();
             }
+            let (sent, ()) = tokio::join!(producer.send(Output::to("t")), async {
+                sleep(20 * SECOND).await;
+                for node in [2, 3] {
+                    clusters.own.restart_node(node).await.unwrap();
+                }
+            });
+            sent.unwrap();
+            assert_eq!(clusters.own.records("t").unwrap().len(), 2);
+            clusters.assert_other_was_only_checked();
         });
-        sent.unwrap();
-        assert_eq!(clusters.own.records("t").unwrap().len(), 2);
-        clusters.assert_other_was_only_checked();
-    });
+    }
 }
 
 #[test]

@@ -2,7 +2,8 @@
 //!
 //! A bootstrap address that leads to another cluster means a failover to a standby, or only that
 //! the address was reused: bootstrap lists usually name brokers. It is a failover if no known broker
-//! and no bootstrap server responds with the old id, and most bootstrap servers have the new one.
+//! and no bootstrap server responds with the old id, and most *witnesses* have the new one. Those are
+//! the bootstrap servers, and also the brokers if the address was a broker's.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -59,10 +60,15 @@ async fn decide(
     else {
         return Decision::Stay;
     };
-    let mut bootstrap = BTreeSet::from([introducer]);
-    bootstrap.extend(history.logins.bootstrap_servers());
-    let mut addresses = bootstrap.clone();
-    addresses.extend(check.brokers());
+    let brokers = check.brokers();
+    let was_broker = brokers.contains(&introducer);
+    let mut witnesses = BTreeSet::from([introducer]);
+    witnesses.extend(history.logins.bootstrap_servers());
+    if was_broker {
+        witnesses.extend(brokers.iter().cloned());
+    }
+    let mut addresses = witnesses.clone();
+    addresses.extend(brokers);
     let mut probes = JoinSet::new();
     for address in addresses {
         probes.spawn_local(probe(address, options.clone()));
@@ -72,16 +78,16 @@ async fn decide(
         match result {
             Ok(Ok(())) => return Decision::Stay,
             Ok(Err(WireError::OtherCluster { peer, found, .. }))
-                if found == new && bootstrap.contains(&peer.address) =>
+                if found == new && witnesses.contains(&peer.address) =>
             {
                 moved += 1;
             }
             _ => {}
         }
     }
-    // Silence does not show a failover, because all brokers may be restarting. An operator moves the
-    // whole list, of which some servers may be down, whereas addresses are reused one by one.
-    if 2 * moved <= bootstrap.len() {
+    // Silence does not show a failover, because all brokers may be restarting. An operator moves
+    // all addresses, of which some may be down, whereas addresses are reused one by one.
+    if 2 * moved <= witnesses.len() {
         return Decision::Stay;
     }
     if check.replace(&old, new.clone()) {
