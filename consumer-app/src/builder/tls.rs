@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use consumer_config::internal::ConfigExt;
+use consumer_config::internal::{ConfigExt, use_tls};
 use kafka_wire::connect::tls::{CryptoProvider, SuppliedProvider};
 
 use super::ConsumerBuilder;
@@ -40,12 +40,9 @@ impl ConsumerBuilder {
     /// # }
     /// ```
     #[must_use]
-    pub fn tls(self) -> Self {
-        let uses_sasl = self.config.security_protocol().uses_sasl();
-        self.set(
-            "security.protocol",
-            if uses_sasl { "SASL_SSL" } else { "SSL" },
-        )
+    pub fn tls(mut self) -> Self {
+        self.errors.extend(use_tls(&mut self.config).err());
+        self
     }
 
     /// Trusts the certificates in a PEM, PKCS12 or JKS file, or in a directory of PEM files.

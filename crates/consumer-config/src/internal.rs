@@ -32,6 +32,21 @@ pub fn validate(
     config.validate_with(sources)
 }
 
+/// Adds TLS to `security.protocol`.
+///
+/// # Errors
+/// As [`ConsumerConfig::set`].
+pub fn use_tls(config: &mut ConsumerConfig) -> Result<(), ConfigError> {
+    let was_chosen = config.is_protocol_chosen();
+    let uses_sasl = config.security_protocol().uses_sasl();
+    config.set(
+        "security.protocol",
+        if uses_sasl { "SASL_SSL" } else { "SSL" },
+    )?;
+    config.is_protocol_implied = !was_chosen;
+    Ok(())
+}
+
 /// Whether a source has set this field.
 pub fn is_set(config: &ConsumerConfig, key: &str) -> bool {
     config.is_given(key)

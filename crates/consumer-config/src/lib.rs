@@ -108,6 +108,9 @@ pub struct ConsumerConfig {
     /// The keys that were set, even to their defaults. Some keys must not be set together with
     /// others.
     given: BTreeSet<&'static str>,
+    /// Whether only a TLS method of the builder has set `security.protocol`. The user has then made
+    /// no decision about SASL.
+    is_protocol_implied: bool,
     skipped: BTreeSet<String>,
     /// For each deferred key, the name under which it was last set, and its text. Placeholders are
     /// expanded when a producer starts.
@@ -201,6 +204,17 @@ impl ConsumerConfig {
     /// All known keys, grouped by subject.
     pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
         key::all()
+    }
+
+    fn mark_given(&mut self, key: &'static str) {
+        self.given.insert(key);
+        if key == "security.protocol" {
+            self.is_protocol_implied = false;
+        }
+    }
+
+    fn is_protocol_chosen(&self) -> bool {
+        self.is_given("security.protocol") && !self.is_protocol_implied
     }
 
     fn is_given(&self, key: &str) -> bool {

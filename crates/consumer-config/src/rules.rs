@@ -117,10 +117,19 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
 /// A user who sets a certificate or a password expects it to be used. The protocol cannot be
 /// inferred, because a password does not show whether the listener has TLS.
 fn check_protocol_is_chosen(config: &ConsumerConfig, sources: &Sources, errors: &mut ConfigErrors) {
-    if config.is_given("security.protocol") {
+    if config.is_protocol_chosen() {
         return;
     }
-    for (key, feature) in unapplied(config, sources) {
+    let mut settings = Vec::from_iter(unapplied(config, sources));
+    // `unapplied` omits these, although they select a login: GSSAPI is the default mechanism, and
+    // its keys need no feature.
+    let selects_login = |key: &&str| *key == "sasl.mechanism" || key.starts_with("sasl.kerberos.");
+    for key in config.given.iter().copied().filter(selects_login) {
+        if !settings.contains(&(key, Feature::Sasl)) {
+            settings.push((key, Feature::Sasl));
+        }
+    }
+    for (key, feature) in settings {
         // `check_security` reports a key whose feature this build lacks.
         if !feature.is_built() {
             continue;

@@ -257,7 +257,7 @@ impl ConsumerConfig {
         (field.copy)(&parsed, self);
         self.source.mark_legacy(target, is_legacy);
         self.source.refresh.record(key.name, &parsed);
-        self.given.insert(target);
+        self.mark_given(target);
         self.findings.remove(target);
         self.source.files.remove(target);
         self.source
@@ -382,7 +382,7 @@ impl ConsumerConfig {
                 (field.copy)(later, &mut self);
                 self.adopt_files(key.name, later, key.name);
                 self.source.mark_legacy(key.name, is_legacy);
-                self.given.insert(key.name);
+                self.mark_given(key.name);
                 self.findings.remove(key.name);
             }
         }

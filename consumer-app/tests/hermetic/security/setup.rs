@@ -273,6 +273,11 @@ fn credentials_without_a_security_protocol_fail_the_start() {
             ("ssl.ca.location", plain().set("ssl.ca.location", "ca.pem")),
             ("sasl.password", plain().set("sasl.password", "secret")),
             ("token_source", plain().token_source(Unused)),
+            ("token_source", plain().tls().token_source(Unused)),
+            (
+                "sasl.password",
+                plain().set("sasl.password", "secret").tls(),
+            ),
             ("password_source", plain().password_source(Unused)),
         ] {
             let error = builder.clone().spawn_producer_local().unwrap_err();

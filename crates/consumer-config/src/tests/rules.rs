@@ -154,6 +154,20 @@ fn tls_and_sasl_keys_require_a_security_protocol() {
     }
 }
 
+#[test]
+fn kerberos_keys_require_a_security_protocol() {
+    for pair in [
+        ("sasl.mechanism", "GSSAPI"),
+        ("sasl.kerberos.keytab", "app.keytab"),
+    ] {
+        let errors = errors_of(config(&[pair]).validate());
+        let [error] = errors.as_slice() else {
+            panic!("{errors:?}")
+        };
+        assert!(error.to_string().starts_with(pair.0), "{error}");
+    }
+}
+
 /// The warning helps a user who has copied a file from another environment.
 #[test]
 fn keys_unused_by_the_security_protocol_cause_a_warning() {
