@@ -72,11 +72,12 @@ impl Rule {
     }
 
     /// A `WRITEREAD` rule may list two failure actions, of which the first applies to writing.
-    /// `NONE` makes a rule optional. Encryption never is: its owner accepts plaintext after a
-    /// failure at most, and not for every record.
+    /// `NONE` makes a condition optional. A transformation never is: its owner accepts the original
+    /// data after a failure at most, and not for every record.
     fn must_run_on_write(&self) -> bool {
         let on_failure = self.on_failure.as_deref().unwrap_or_default();
-        let is_optional = on_failure.split(',').next().map(str::trim) == Some("NONE");
+        let may_fail = on_failure.split(',').next().map(str::trim) == Some("NONE");
+        let is_optional = may_fail && self.kind.as_deref() == Some("CONDITION");
         let is_for_writers = self.mode.as_deref() != Some("READ");
         self.encrypts() || (is_for_writers && !is_optional)
     }

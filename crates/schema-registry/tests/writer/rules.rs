@@ -71,12 +71,13 @@ async fn only_a_rule_that_a_writer_must_run_stops_it() {
         json!({"kind": "CONDITION", "mode": "WRITE", "type": "CEL", "onFailure": "DLQ"}),
         json!({"mode": "WRITEREAD", "type": "TOKENIZE", "onFailure": "ERROR,NONE"}),
         json!({"mode": "WRITEREAD", "type": "ENCRYPT", "onFailure": "NONE"}),
+        json!({"kind": "TRANSFORM", "mode": "WRITE", "type": "CEL_FIELD", "onFailure": "NONE"}),
         json!({"type": "TOKENIZE"}),
     ];
     let need_not_run = [
         json!({"mode": "READ", "type": "CEL_FIELD"}),
-        json!({"mode": "WRITE", "type": "CEL", "onFailure": "NONE"}),
-        json!({"mode": "WRITEREAD", "type": "CEL", "onFailure": "NONE,ERROR"}),
+        json!({"kind": "CONDITION", "mode": "WRITE", "type": "CEL", "onFailure": "NONE"}),
+        json!({"kind": "CONDITION", "mode": "WRITEREAD", "type": "CEL", "onFailure": "NONE,ERROR"}),
         json!({"mode": "WRITEREAD", "type": "ENCRYPT", "disabled": true}),
     ];
     for path in [LATEST, LOOKUP] {
