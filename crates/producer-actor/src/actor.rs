@@ -342,6 +342,9 @@ impl Actor for ProducerActor {
 /// Gives every receipt a result, also after a panic or when the arbiter stops.
 impl Drop for ProducerActor {
     fn drop(&mut self) {
+        // The log comes first, because the process may exit once the stop is known. It can panic,
+        // as on a full disk.
+        let _announce = AnnounceStop(&self.shared);
         self.shared
             .with(|intake| self.vital.dropped(&intake.machine));
         let tally = self.shared.with(Intake::stop);
@@ -353,6 +356,14 @@ impl Drop for ProducerActor {
                 "the producer has stopped during a commit, so that transaction may not have committed"
             );
         }
-        self.shared.resolved.send_replace(Shared::STOPPED);
+    }
+}
+
+/// Wakes everything that waits for the actor's end, when it is dropped.
+struct AnnounceStop<'a>(&'a Shared);
+
+impl Drop for AnnounceStop<'_> {
+    fn drop(&mut self) {
+        self.0.resolved.send_replace(Shared::STOPPED);
     }
 }

@@ -1,5 +1,6 @@
 //! What an operator reads in the log.
 
+use test_broker::{ApiKey, Fault};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
@@ -91,5 +92,28 @@ fn a_job_whose_log_panics_returns_an_error() {
         assert!(committed(&broker, 0) < 10);
         let error = result.unwrap_err().to_string();
         assert!(error.contains("panicked"), "{error}");
+    });
+}
+
+#[test]
+fn a_producer_whose_log_panics_still_closes() {
+    struct FullDisk;
+    impl<S: Subscriber> Layer<S> for FullDisk {
+        fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+            let is_last_words = event.fields().any(|field| field.name() == "tally.unknown");
+            assert!(!is_last_words, "no space");
+        }
+    }
+    let _subscriber = subscribe(tracing_subscriber::registry().with(FullDisk));
+    run(async {
+        let broker = broker(1);
+        let producer = crate::support::builder(&broker)
+            .spawn_producer_local()
+            .unwrap();
+        broker.inject(Fault::silence().on(ApiKey::Produce));
+        let output = consumer_app::producer::Output::to("t");
+        drop(producer.enqueue(output).await.unwrap());
+        let closed = tokio::time::timeout(10 * SECOND, producer.close(SECOND)).await;
+        closed.expect("the close ends").unwrap_err();
     });
 }
