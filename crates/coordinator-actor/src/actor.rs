@@ -93,6 +93,8 @@ pub struct CoordinatorActor {
     closing: Option<oneshot::Sender<()>>,
     /// Unlike `closing`, it stays set after the close has finished.
     has_begun_close: bool,
+    /// Whether one of the application's commits was pending when the close began.
+    closes_during_commit: bool,
     /// The work that precedes a subscription.
     preparation: Option<SpawnHandle>,
     alarm: Alarm,
@@ -137,6 +139,7 @@ impl CoordinatorActor {
             fetches: HashMap::new(),
             closing: None,
             has_begun_close: false,
+            closes_during_commit: false,
             preparation: None,
             alarm: Alarm::default(),
             vital: Vital::default(),

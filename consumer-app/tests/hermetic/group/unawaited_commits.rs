@@ -117,3 +117,17 @@ fn an_assigned_partition_starts_at_the_last_of_the_earlier_commits() {
         assert_eq!(consumer.recv().await.unwrap().offset(), 5);
     });
 }
+
+#[test]
+fn a_close_fails_if_the_commit_that_it_waits_for_is_rejected() {
+    each(|protocol| async move {
+        let broker = broker_with(&[20]);
+        let mut consumer = joined(manual(&broker, protocol), 1).await;
+        crate::support::read(&mut consumer, 20).await;
+        let denied = Fault::error(test_broker::ResponseError::GroupAuthorizationFailed);
+        broker.inject(denied.on(ApiKey::OffsetCommit));
+        drop(consumer.commit());
+        let error = consumer.close(Duration::from_secs(10)).await.unwrap_err();
+        assert!(error.to_string().contains("t-0"), "{error}");
+    });
+}

@@ -154,7 +154,10 @@ impl CoordinatorActor {
     /// The error of a close that has ended without its automatic commit, or before one of the
     /// application's.
     pub(super) fn missing_commit(&self) -> Option<GroupError> {
-        if self.config.auto_commit.is_none() && self.commits.is_empty() {
+        let expects_commit = self.config.auto_commit.is_some()
+            || self.closes_during_commit
+            || !self.commits.is_empty();
+        if !expects_commit {
             return None;
         }
         let partitions = self.holdings.processed_but_uncommitted();

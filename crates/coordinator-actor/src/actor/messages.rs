@@ -138,6 +138,7 @@ impl Handler<Close> for CoordinatorActor {
         // A consumer that has failed is closed twice, and the first close releases its partitions.
         if !self.has_begun_close {
             self.has_begun_close = true;
+            self.closes_during_commit = !self.commits.is_empty();
             self.holdings.forget_earlier_releases();
         }
         // The metadata lists a deleted topic only while the consumer wants to read it.
