@@ -130,7 +130,9 @@ fn a_json_error_names_the_place_and_the_expected_type_but_no_data() {
     impl TryFrom<String> for Address {
         type Error = String;
         fn try_from(text: String) -> Result<Self, String> {
-            Err(format!("{text} is no address"))
+            Err(format!(
+                "invalid value for an address, expected a street but got {text}"
+            ))
         }
     }
     for (json, expected) in [

@@ -6,11 +6,11 @@ use serde_json::Error;
 
 /// The beginnings of serde's messages that continue with the data, and then with what was expected.
 const QUOTING: [&str; 5] = [
-    "invalid type",
-    "invalid value",
-    "invalid length",
-    "unknown variant",
-    "unknown field",
+    "invalid type: ",
+    "invalid value: ",
+    "invalid length ",
+    "unknown variant `",
+    "unknown field `",
 ];
 
 /// The beginnings of serde's messages that have only names of the Rust type.
@@ -53,12 +53,13 @@ fn describe(message: &str) -> String {
         // The type's own message may quote the value.
         return "the type rejected a value".to_owned();
     };
+    let problem = problem.trim_end_matches([':', ' ', '`']);
     // For a type without fields or variants, serde names no expectation. Any `expected` in the
     // message is then part of the data.
     let expects_nothing =
         message.ends_with("there are no fields") || message.ends_with("there are no variants");
     match message.rsplit_once(", expected ") {
         Some((_, expected)) if !expects_nothing => format!("{problem}, expected {expected}"),
-        _ => (*problem).to_owned(),
+        _ => problem.to_owned(),
     }
 }
