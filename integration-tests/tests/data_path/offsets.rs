@@ -62,7 +62,7 @@ async fn list_offsets_matches_the_java_admin_client() -> Result<()> {
 }
 
 #[tokio::test]
-async fn end_offsets_returns_the_last_stable_offset_under_read_committed() -> Result<()> {
+async fn end_offsets_includes_an_open_transaction_at_both_isolation_levels() -> Result<()> {
     let topic = "open-at-the-end";
     KAFKA.create_topic(topic, 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {
@@ -75,13 +75,11 @@ async fn end_offsets_returns_the_last_stable_offset_under_read_committed() -> Re
         ..ProduceSpec::new(topic, 30)
     })?;
     let partition = TopicPartition::new(topic, 0);
-    for (isolation, place) in [
-        ("read_uncommitted", Offset::Latest),
-        ("read_committed", Offset::LatestStable),
-    ] {
+    let high_watermark = KAFKA.list_offsets(topic, Offset::Latest)?[&0];
+    for isolation in ["read_uncommitted", "read_committed"] {
         let consumer = consumer().set("isolation.level", isolation).build().await?;
         let end = consumer.end_offsets([&partition]).await?[&partition];
-        assert_eq!(Some(end), KAFKA.list_offsets(topic, place)?[&0]);
+        assert_eq!(Some(end), high_watermark, "{isolation}");
     }
     Ok(())
 }
