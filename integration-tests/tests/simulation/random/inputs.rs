@@ -243,6 +243,7 @@ impl Inputs {
             if !self.partitions().contains(&partition) {
                 self.world.add_partitions(TOPIC, self.plan.partitions);
             }
+            let partition = partition.min(self.partitions().end - 1);
             self.append(partition, count);
             left -= count;
             self.world.progress();

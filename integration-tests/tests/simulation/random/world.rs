@@ -275,10 +275,13 @@ impl World {
         fastrand::choice(&*partitions).unwrap().clone()
     }
 
+    /// Adds nothing while too few brokers are running for the new replicas.
     pub(super) fn add_partitions(&self, topic: &str, total: i32) {
+        if let Err(error) = self.broker.add_partitions(topic, total) {
+            return self.note(format_args!("{error}"));
+        }
         self.note(format_args!("{topic} now has {total} partitions"));
         self.reach(RareState::AddedPartition);
-        self.broker.add_partitions(topic, total).unwrap();
         let added = self.partition_count(topic)..total;
         let added = added.map(|partition| (topic.to_owned(), partition));
         self.partitions.lock().unwrap().extend(added);
