@@ -36,7 +36,8 @@ pub(super) async fn connect(
     };
     // Silent brokers take longer than many callers wait. A task of its own reaches the decision all
     // the same, and their next attempt benefits from it.
-    let (old, new) = (Arc::clone(expected), found.clone());
+    let old = Arc::clone(expected);
+    let new = found.clone();
     let deciding = decide(options.clone(), peer.address.clone(), old, new);
     match spawn_local(deciding).await {
         Ok(Decision::Leave) => options.connect(peer.clone()).await,

@@ -113,7 +113,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     #[inline]
     pub fn poll_flush(&mut self, task: &mut Context<'_>) -> Poll<Result<(), WireError>> {
         // A cluster that the client has left may respond again, and would then acknowledge records
-        // that nobody reads.
+        // that no consumer fetches.
         if self.stay.as_ref().is_some_and(Stay::has_ended) {
             let peer = self.peer.clone();
             return Poll::Ready(Err(WireError::ShutDown { peer }));
