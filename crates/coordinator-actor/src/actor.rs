@@ -407,7 +407,12 @@ impl CoordinatorActor {
             Connection::Main => Arc::clone(&self.turnstile),
             Connection::Spare => Arc::default(),
         };
-        let meant_for = self.machine.cluster_id().filter(|_| !finds).cloned();
+        // FindCoordinator carries no offsets, so any cluster may receive it.
+        let meant_for = if finds {
+            None
+        } else {
+            self.machine.cluster_id().cloned()
+        };
         let sending = async move {
             link.client().await?;
             check_cluster(link.peer(), meant_for, &options)?;
